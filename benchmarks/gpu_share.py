@@ -20,7 +20,7 @@ _seconds_by_device: dict[str, float] = defaultdict(float)
 _timed_threads: set[int] = set()
 
 
-def time_method(owner: type, name: str, device: str) -> None:
+def time_method(owner: object, name: str, device: str) -> None:
     """Adds a method's CPU time to a device's total, unless the caller is being timed already."""
     method = getattr(owner, name)
 
@@ -51,7 +51,7 @@ def main() -> int:
     patch_search = type("PatchSearch", (SinkhornTransport,), {})
     vars(patches)["SinkhornTransport"] = patch_search
     time_method(patch_search, "__init__", "gpu")
-    time_method(patch_search, "hard_assignment", "gpu")
+    time_method(patches, "assign_patches", "gpu")
     time_method(LevelRunner, "_minimize", "gpu")
     time_method(VGG, "forward", "gpu")
     time_method(ImageStylizer, "_find_large_strokes", "cpu")

@@ -32,6 +32,7 @@ from vidstyle.ops.resize import _MAX_SHRINK_FACTORS, resize
 from vidstyle.ops.sinkhorn import SinkhornTransport
 from vidstyle.subjects.captions import CaptionHistory
 from vidstyle.subjects.people import find_people
+from vidstyle.synthesis.assignment import assign_patches
 from vidstyle.types import Frame, to_float
 
 aten = torch.ops.aten
@@ -260,11 +261,11 @@ def test_masks_of_people_and_captions_match_cpu_result(device, monkeypatch):
     """The mask of skin reaches the device as the damping of the bonus for rare patches."""
     dampings = []
 
-    def record(self, points, damping, assign=SinkhornTransport.hard_assignment):
-        dampings.append(damping)
-        return assign(self, points, damping)
+    def record(*arguments):
+        dampings.append(arguments[-1])
+        return assign_patches(*arguments)
 
-    monkeypatch.setattr(SinkhornTransport, "hard_assignment", record)
+    monkeypatch.setattr("vidstyle.synthesis.patches.assign_patches", record)
     result = stylize_captioned_portrait(device)
     assert any(damping.device == FAKE and damping.cpu().any() for damping in dampings)
     error = np.abs(result - stylize_captioned_portrait("cpu"))
@@ -275,9 +276,10 @@ def test_masks_of_people_and_captions_match_cpu_result(device, monkeypatch):
 def test_bonus_for_rare_patches_can_be_damped(device):
     """All points are nearer to the first target, so the second target gets a bonus."""
     points = torch.linspace(0, 0.49, 50)[:, None].to(device)
-    transport = SinkhornTransport(points, torch.tensor([[0.0], [1.0]]).to(device), sigma=0.2)
+    targets = torch.tensor([[0.0], [1.0]]).to(device)
+    potential = SinkhornTransport(points, targets, sigma=0.2).potential
     with_bonus, without_bonus = (
-        transport.hard_assignment(points, torch.full((50,), damping).to(device)).cpu()
+        assign_patches(points, targets, potential, torch.full((50,), damping).to(device)).cpu()
         for damping in (0.0, 1.0)
     )
     assert with_bonus.any()
@@ -397,6 +399,7 @@ def test_patch_search_of_1080p_takes_few_calls():
     targets = torch.tensor([[0.0, 0.5], [1.0, 0.5]])
     with FakeDevice("cuda") as device:
         transport = SinkhornTransport(targets.to(FAKE), targets.to(FAKE), sigma=0.1)
-        best = transport.hard_assignment(points.to(FAKE), torch.zeros(len(points)).to(FAKE)).cpu()
+        damping = torch.zeros(len(points)).to(FAKE)
+        best = assign_patches(points.to(FAKE), targets.to(FAKE), transport.potential, damping).cpu()
     assert 10 < device.counts["products"] < 100
     assert (best == (points[:, 0] > 0.5)).float().mean() > 0.999

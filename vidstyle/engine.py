@@ -39,7 +39,17 @@ from vidstyle.temporal import driver
 from vidstyle.temporal.context import ShotContext
 from vidstyle.temporal.driver import WHOLE_SHOT, SegmentBounds, StylizedFrame
 from vidstyle.temporal.style_schedule import StyleSchedule
-from vidstyle.types import FloatArray, Flow, Frame, ImageArray, PeopleDetector
+from vidstyle.types import (
+    FloatArray,
+    Flow,
+    Frame,
+    ImageArray,
+    ImageUint8,
+    Mask,
+    People,
+    PeopleDetector,
+    to_float,
+)
 
 logger = logging.getLogger(__name__)
 
@@ -177,7 +187,7 @@ class Engine:
                 no_outlines = has_painting or not self.styles
                 context = ShotContext(
                     settings,
-                    self._get_detector(),
+                    self._find_people,
                     partial(engine._create_stylizer, no_outlines=no_outlines),
                     lru_cache(_CACHED_ANALOGIES)(self._create_analogy),
                     self.flow_estimator,
@@ -230,7 +240,7 @@ class Engine:
         """Loads the networks on the calling thread, where Ctrl-C stops a download."""
         with suggest_cpu(self.device):
             _ = self._style_bank
-        load_detector(self._get_detector())
+        load_detector(self._get_detector(), self.settings.bfloat16)
 
     def free_styles(self) -> None:
         """Frees the styles' features and pruned networks, which are computed again when needed."""
@@ -330,11 +340,13 @@ class Engine:
         self._detector = self._detector or choose_detector(self.settings)
         return self._detector
 
+    def _find_people(self, image: ImageUint8, is_coarse: bool) -> People[Mask]:
+        return find_people(to_float(image), self._get_detector(), is_coarse, self.settings.bfloat16)
+
     def _create_analogy(self, painting: Painting) -> Analogy:
         image, frame, guide = painting
-        paint = np.divide(image, 255, dtype=np.float32)
-        people = find_people(guide[..., :3], self._get_detector(), is_coarse=True)
-        return Analogy(paint, frame, guide, people.faces)
+        people = find_people(guide[..., :3], self._get_detector(), True, self.settings.bfloat16)
+        return Analogy(image, frame, guide, people.faces)
 
     def _create_stylizer(self, reference: FloatArray, no_outlines: bool = False) -> ImageStylizer:
         settings = self.settings.override(outlines=False) if no_outlines else self.settings

@@ -89,7 +89,7 @@ def test_resting_hair_that_the_first_search_has_missed_gets_its_colour(monkeypat
         searches.append(people)
         return people._replace(hair=people.hair * (len(searches) > 1))
 
-    monkeypatch.setattr("vidstyle.temporal.frame_optimizer.find_people", miss_first_hair)
+    monkeypatch.setattr("vidstyle.engine.find_people", miss_first_hair)
     frames = film(BROWN, [0] * 3)
     for index, frame in enumerate(frames):
         frame[100:, 200 + 20 * index :] = 0  # a repeated frame would be copied

@@ -34,7 +34,7 @@ DISTURBANCES = {
 
 
 def judge(images, noise=0.0):
-    first, *_, last = np.float32(add_noise(images)) / 255
+    first, *_, last = np.float32(add_noise(images))
     return is_camera_static(last, first, noise)
 
 
@@ -52,7 +52,7 @@ def judge(images, noise=0.0):
 def test_camera_is_judged_despite_disturbances(images, is_static, disturbance):
     random = np.random.default_rng(1)
     images = [DISTURBANCES[disturbance](image, random) for image in images]
-    assert judge(images, noise=0.04 * (disturbance == "grain")) == is_static
+    assert judge(images, noise=10.2 * (disturbance == "grain")) == is_static
 
 
 def test_island_in_moving_water_shows_a_static_camera():
@@ -98,8 +98,8 @@ def test_faint_skyline_in_grain_shows_a_static_camera():
     images = film_pan(1, horizon=0)
     for image in images:
         image[56:] = 60 + TEXTURE[:40, 160:] / 2
-    first, *_, last = np.float32(add_noise(images, sigma=8)) / 255
-    assert is_camera_static(last, first, noise=0.105)
+    first, *_, last = np.float32(add_noise(images, sigma=8))
+    assert is_camera_static(last, first, noise=26.8)
 
 
 def test_scenery_between_lanes_of_traffic_shows_a_static_camera():
@@ -139,7 +139,7 @@ def stabilize(images, flows=None):
     """Returns the estimated and the stabilized flows of noisy frames."""
     frames = add_noise(images)
     flows = flows or [farneback(after, before) for before, after in pairwise(frames)]
-    stabilized = stabilize_flows(np.float32(frames) / 255, flows, [0] * len(flows))
+    stabilized = stabilize_flows(np.float32(frames), flows, [0] * len(flows))
     return np.stack(flows), np.stack([*stabilized])
 
 
@@ -288,14 +288,14 @@ def test_frozen_codec_noise_is_no_subject():
     images[:, :40] += np.random.default_rng(0).normal(0, 1, (40, 160, 1))
     flow = np.full((96, 160, 2), (2, 0), np.float32)
     flow[:44] = 0
-    flows = np.stack([*stabilize_flows(images / 255, [flow] * 8, [0] * 8)])
+    flows = np.stack([*stabilize_flows(images, [flow] * 8, [0] * 8)])
     assert np.abs(flows[:, *SKY] - (2, 0)).max() < 0.01
 
 
 def test_grainy_sky_follows_the_camera():
     frames = add_noise(film_landscape(SHAKE), sigma=6)
     estimated = [farneback(after, before) for before, after in pairwise(frames)]
-    flows = np.stack([*stabilize_flows(np.float32(frames) / 255, estimated, [0.08] * 8)])
+    flows = np.stack([*stabilize_flows(np.float32(frames), estimated, [20.4] * 8)])
     assert measure_sky_errors(flows, SHAKE).max() < 0.2
 
 
@@ -326,7 +326,7 @@ def test_wall_does_not_follow_a_rigid_subject_that_leaves(wall, is_mirrored):
 @pytest.mark.parametrize("size", [(16, 16), (16, 160), (96, 16)])
 @pytest.mark.parametrize("contrast", [0, 1])
 def test_tiny_and_blank_frames_get_a_finite_flow(size, contrast):
-    image = contrast * TEXTURE[: size[0], : size[1]] / 255
+    image = contrast * TEXTURE[: size[0], : size[1]]
     assert is_camera_static(image, image)
     (flow,) = stabilize_flows([image, image], [np.zeros((*size, 2), np.float32)], [0])
     assert np.abs(flow).max() < 1e-3

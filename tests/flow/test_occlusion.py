@@ -9,7 +9,7 @@ from vidstyle.ops.convert import to_tensor
 
 def test_stretched_region_has_low_confidence_despite_matching_colors() -> None:
     """Twenty columns all sample the same column of the reference."""
-    descriptor = np.full((32, 64, 4), 0.5, np.float32)
+    descriptor = np.full((32, 64, 4), 128, np.float32)
     flow = np.zeros((32, 64, 2), np.float32)
     flow[..., 0] = -(np.arange(64) - 20).clip(0, 20)
     confidence = warp_confidence(descriptor, descriptor, flow)
@@ -40,6 +40,7 @@ def test_occlusion_mask_excludes_pixels_that_enter_the_view() -> None:
 def test_pan_under_a_large_flat_sky_is_no_static_camera():
     scene = np.full((96, 200, 3), 0.7, np.float32)
     scene[76:] = np.random.default_rng(0).random((20, 200, 1))
+    scene *= 255
     assert is_camera_static(scene[:, :160], scene[:, :160])
     assert not is_camera_static(scene[:, 30:190], scene[:, :160])
 
@@ -49,6 +50,7 @@ def test_static_camera_does_not_tear_a_face_nor_move_the_beige_wall_between_two_
     reference = np.full((96, 200, 4), (0.8, 0.7, 0.6, 0.4), np.float32)
     for left in 10, 120:
         reference[10:86, left : left + 64, :3] = np.linspace(0, 0.35, 64)[:, None]
+    reference *= 255
     flow = np.full((96, 200, 2), (-4, 0), np.float32)
     flow[38:58, 36:56, 1] = 3 * np.sin(np.arange(20))
     selected, _ = select_flow(np.roll(reference, 4, axis=1), reference, flow, is_static=True)

@@ -83,7 +83,7 @@ def test_flat_color_gets_texture_without_a_lattice(name, patch_size):
     style = to_tensor(resize(read_style(SAMPLES / "styles" / name), (128, 192)))
     flat = style.mean(dim=(2, 3), keepdim=True).expand(1, 3, 96, 96).contiguous()
     texture = match(flat, style, UNIFORM_WEIGHTS, patch_size)[0, :, 12:84, 12:84].mean(dim=0)
-    stride = math.ceil(patch_size / PatchSearch().overlap)
+    stride = math.ceil(patch_size / PatchSearch().overlaps[-1])
     cells = texture.unfold(0, stride, stride).unfold(1, stride, stride)
     periodic_part = cells.mean(dim=(0, 1))
     assert texture.std() > 0.003

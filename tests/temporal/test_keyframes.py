@@ -240,6 +240,6 @@ def test_keyframes_are_warped_on_both_sides_of_half_of_opencvs_size_limit(width)
 
 @pytest.mark.slow
 def test_each_keyframe_is_oversampled_once_for_both_of_its_intervals():
-    with patch("vidstyle.temporal.state.oversample", wraps=oversample) as spy:
+    with patch("vidstyle.temporal.canvas.oversample", wraps=oversample) as spy:
         stack_images(make_engine(keyframe_interval=2).stylize_shot(panning(5)))
     assert spy.call_count == 3

@@ -63,7 +63,7 @@ def test_many_steps_do_not_sharpen_a_face_from_keyframe_to_keyframe(film_speaker
     images = [film_speaker(abs((t + 2) % 4 - 2)) for t in range(17)]
     settings = {"keyframe_interval": 2, "iterations": 20, "temporal_weight": weight}
     results = [*stylize(images, "draft", **settings)]
-    early, late = (results[t].checkpoint.state.keyframe.stylization.image for t in (4, 16))
+    early, late = (results[t].checkpoint.state.keyframe.canvas.to_image() for t in (4, 16))
     assert measure_strokes(late, FACE) < 1.1 * measure_strokes(early, FACE)
 
 
@@ -76,7 +76,7 @@ def test_keyframes_change_only_pixels_that_restart(weight):
         image[24:40, 40:56] = random_blocks((t + 3) // 4, (16, 16))
     engine = make_engine(keyframe_interval=4, temporal_weight=weight, flow="none")
     results, renewed = find_renewed_pixels(engine.stylize_shot(to_frames(images)))
-    before, after = (results[t].checkpoint.state.keyframe.stylization.image for t in (4, 8))
+    before, after = (results[t].checkpoint.state.keyframe.canvas.to_image() for t in (4, 8))
     has_changed = (before != after).any(axis=2)
     assert has_changed[24:40, 40:56].mean() > 0.9
     assert (renewed[5][has_changed] == 1).all()
@@ -216,7 +216,7 @@ def test_face_that_the_detector_misses_does_not_restart_as_background(
     images = [np.hstack([film_speaker(t % 4)] * 2)[..., channels] for t in range(5)]
     results = stylize(images, "draft", keyframe_interval=2, working_size=256)
     first = next(results).image
-    monkeypatch.setattr("vidstyle.temporal.frame_optimizer.find_people", miss_on_the_left)
+    monkeypatch.setattr("vidstyle.engine.find_people", miss_on_the_left)
     is_face = np.zeros((128, 256), bool)
     is_face[FACE] = True
     look = compare_look(images[0], stack_images(results)[-1], first, is_face)
@@ -231,13 +231,12 @@ def test_grey_face_behind_a_cup_stays_protected(film_speaker, monkeypatch):
         image[58:120, 25:105] = random_blocks(0, (62, 80))[..., :1]
     results = stylize(images, "draft", keyframe_interval=2)
     next(results)
-    for module in "frame_optimizer", "new_people":
-        monkeypatch.setattr(
-            f"vidstyle.temporal.{module}.find_people",
-            lambda frame, *_, **__: People(*np.zeros((3, *frame.shape[:2]), np.float32)),
-        )
+    monkeypatch.setattr(
+        "vidstyle.engine.find_people",
+        lambda frame, *_: People(*np.zeros((3, *frame.shape[:2]), np.float32)),
+    )
     *_, last = results
-    assert last.checkpoint.state.keyframe.stylization.people.skin[40:50, 50:78].mean() > 0.9
+    assert last.checkpoint.state.keyframe.canvas.people.skin[40:50, 50:78].mean() > 0.9
 
 
 @pytest.mark.slow

@@ -6,44 +6,42 @@ import numpy as np
 import pytest
 
 from tests.temporal.masks import INSIDE_LEFT, LEFT, RIGHT, draw, make_people
-from vidstyle.flow.occlusion import SKIN_CONTRAST
+from vidstyle.flow.occlusion import SKIN_GREY_LEVELS
 from vidstyle.temporal.new_people import NewPeopleFinder
 
 
 @pytest.fixture
-def detect(monkeypatch):
-    detect = Mock(return_value=make_people())
-    monkeypatch.setattr("vidstyle.temporal.new_people.find_people", detect)
-    return detect
+def detect():
+    return Mock(return_value=make_people())
 
 
-def follow(hues, warped_skin):
+def follow(detect, hues, warped_skin):
     """Returns the skin in each frame of an interval, all of whose pixels are new."""
-    finder, warped = NewPeopleFinder("dinov2", make_people()), make_people(skin=warped_skin)
-    contents = (Mock(descriptor=np.dstack([SKIN_CONTRAST * hue] * 4)) for hue in hues)
+    finder, warped = NewPeopleFinder(detect, make_people()), make_people(skin=warped_skin)
+    contents = (Mock(descriptor=np.dstack([SKIN_GREY_LEVELS * hue] * 4)) for hue in hues)
     return [finder.find(content, warped, 1 - draw())[0].skin for content in contents]
 
 
 def test_thin_arm_beside_a_person_needs_no_detection(detect):
     person = draw(LEFT, np.s_[30:34, 60:78])
-    np.testing.assert_array_equal(follow([person], draw(LEFT)), [person])
+    np.testing.assert_array_equal(follow(detect, [person], draw(LEFT)), [person])
     detect.assert_not_called()
 
 
 @pytest.mark.parametrize(("hue", "skin"), [(0.15, 0), (0.65, 1)])
 def test_blurred_hand_is_fully_skin_and_a_faint_hue_is_none(detect, hue, skin):
     hand = np.s_[30:34, 62:78]
-    (result,) = follow([draw(LEFT) + hue * draw(hand)], draw(LEFT))
+    (result,) = follow(detect, [draw(LEFT) + hue * draw(hand)], draw(LEFT))
     assert (result[hand] == skin).all()
 
 
 def test_brown_hair_that_outruns_the_flow_is_found_by_its_colour_without_a_detection(detect):
     strand, wall = np.s_[15:35, 60:68], np.s_[45:65, 60:68]
     image = np.where(draw(LEFT, strand)[..., None], (0.2, 0.15, 0.1), (0.6, 0.7, 0.8))
-    hue = SKIN_CONTRAST * draw(LEFT, strand)
-    content = Mock(image=np.float32(image), descriptor=np.dstack([hue] * 4))
+    hue = SKIN_GREY_LEVELS * draw(LEFT, strand)
+    content = Mock(image=np.uint8(255 * image), descriptor=np.dstack([hue] * 4))
     warped = make_people(hair=draw(LEFT))
-    (_, _, hair), _ = NewPeopleFinder("dinov2", warped).find(content, warped, draw(strand, wall))
+    (_, _, hair), _ = NewPeopleFinder(detect, warped).find(content, warped, draw(strand, wall))
     assert hair[strand].min() > 0.9
     assert hair[wall][:, 1:].max() < 0.1
     detect.assert_not_called()
@@ -51,19 +49,19 @@ def test_brown_hair_that_outruns_the_flow_is_found_by_its_colour_without_a_detec
 
 def test_wooden_wall_beside_a_person_is_not_skin(detect):
     detect.return_value = make_people(skin=draw(LEFT))
-    np.testing.assert_array_equal(follow([1 - draw()], draw(LEFT)), [draw(LEFT)])
+    np.testing.assert_array_equal(follow(detect, [1 - draw()], draw(LEFT)), [draw(LEFT)])
 
 
 def test_passer_by_is_found_in_every_frame_without_the_wall_around(detect):
     detect.return_value = make_people(skin=1 - draw())
     hues = [draw(LEFT), draw(RIGHT), draw(LEFT)]
-    np.testing.assert_array_equal(follow(hues, draw()), hues)
+    np.testing.assert_array_equal(follow(detect, hues, draw()), hues)
 
 
 @pytest.mark.parametrize("is_skin", [0, 1], ids=["object", "highlight"])
 def test_detector_decides_about_another_colour_on_a_person(detect, is_skin):
     detect.return_value = make_people(skin=is_skin * draw(LEFT))
-    (skin,) = follow([draw()], draw(LEFT))
+    (skin,) = follow(detect, [draw()], draw(LEFT))
     assert (skin[INSIDE_LEFT] == is_skin).all()
 
 
@@ -71,27 +69,27 @@ def test_object_that_covers_a_side_of_a_person_is_no_skin_up_to_its_edge(detect)
     glove, arm = np.s_[20:60, 35:], np.s_[:20]
     hue = draw(LEFT, arm) * (1 - draw(glove))
     detect.return_value = make_people(skin=hue)
-    (skin,) = follow([hue], draw(LEFT))
+    (skin,) = follow(detect, [hue], draw(LEFT))
     assert skin[glove].mean() < 0.02
 
 
 @pytest.mark.parametrize(("last_width", "detections"), [(39, 1), (41, 2)])
 def test_brown_animal_is_searched_again_only_when_its_area_doubles(detect, last_width, detections):
     hues = [draw(np.s_[10:70, :width]) for width in (20, 25, last_width)]
-    assert not np.any(follow(hues, draw()))
+    assert not np.any(follow(detect, hues, draw()))
     assert detect.call_count == detections
 
 
 def test_person_before_a_wooden_wall_is_searched_once(detect):
     detect.return_value = make_people(skin=draw(LEFT))
-    follow([1 - draw()] * 3, draw(LEFT))
+    follow(detect, [1 - draw()] * 3, draw(LEFT))
     assert detect.call_count == 1
 
 
 def test_search_for_an_expected_head_goes_on_and_renews_all_its_hair(detect):
     head = make_people(hair=draw(LEFT))
-    finder, new = NewPeopleFinder("dinov2", head), draw(np.s_[:, 50:60])
-    content = Mock(descriptor=np.dstack([SKIN_CONTRAST * draw(LEFT)] * 4))
+    finder, new = NewPeopleFinder(detect, head), draw(np.s_[:, 50:60])
+    content = Mock(descriptor=np.dstack([SKIN_GREY_LEVELS * draw(LEFT)] * 4))
     detect.side_effect = make_people(), head
     finder.find(content, make_people(), new)
     people, missed = finder.find(content, make_people(), new)
@@ -106,7 +104,7 @@ def test_coat_that_the_warp_drags_hair_over_is_no_hair(detect):
         make_people(hair=draw(head)),
     )
     image = np.float32(np.dstack([0.7 - 0.65 * warped.hair] * 3))
-    content = Mock(image=image, descriptor=np.dstack([draw()] * 4))
-    (_, _, hair), _ = NewPeopleFinder("dinov2", warped).find(content, warped, draw(np.s_[30:]))
+    content = Mock(image=np.uint8(255 * image), descriptor=np.dstack([255 * draw()] * 4))
+    (_, _, hair), _ = NewPeopleFinder(detect, warped).find(content, warped, draw(np.s_[30:]))
     assert hair[head].min() > 0.9
     assert hair[coat].max() < 0.1

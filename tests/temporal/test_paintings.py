@@ -105,9 +105,9 @@ def test_object_that_no_painting_shows_gets_the_strokes_of_the_style(monkeypatch
 def repaint(painting, frame, later, is_camera_static=False):
     """Returns a later frame that is painted as a whole by analogy, in [0, 255]."""
     ones = np.ones((128, 192), np.float32)
-    analogy = Analogy(to_float(painting), frame, to_float(frame), faces=0 * ones)
+    analogy = Analogy(painting, frame, to_float(frame), faces=0 * ones)
     image, *_ = analogy.paint(later, to_float(later), ones, is_camera_static)
-    return 255 * image
+    return image
 
 
 def test_drawing_returns_before_a_static_camera_and_tints_nothing_else():

@@ -171,7 +171,7 @@ def test_cost_of_a_frame_follows_its_changed_area() -> None:
 
 
 def test_camera_motion_replaces_a_flow_that_an_object_has_dragged() -> None:
-    scene = np.dstack([PANORAMA, PANORAMA[..., 0]]) / np.float32(255)
+    scene = np.dstack([PANORAMA, PANORAMA[..., 0]]).astype(np.float32)
     flow = np.full((64, 96, 2), (3, 0), np.float32)
     flow[20:44, 30:54] = -9, 6
     selected, _ = select_flow(scene[:, 3:99], scene[:, :96], flow, is_static=False)
@@ -194,7 +194,7 @@ def test_previous_frame_is_part_of_the_warm_start(monkeypatch):
     def add_mark(frame, *arguments):
         result = stylize_frame(frame, *arguments)
         if frame.source.index == 1:
-            result.image[24:40, 40:56] = 255
+            result.pixels[24:40, 40:56, :3] = 255
         return result
 
     plain = stack_images(make_engine(frame_iterations=0).stylize_shot(frames))

@@ -16,6 +16,7 @@ from vidstyle.media.images import read_style
 from vidstyle.nst.levels import _remove_blotches
 from vidstyle.ops.resize import resize
 from vidstyle.subjects.skin_hue import match_skin_hue
+from vidstyle.temporal.canvas import Map
 from vidstyle.types import People
 
 
@@ -59,7 +60,7 @@ def test_object_without_edges_gets_its_own_strokes():
 def test_warps_wear_the_strokes_even_without_a_zoom():
     images = [PANORAMA[:, 2 * t :][:, :96] for t in range(9)]
     *_, last = make_engine(keyframe_interval=2).stylize_shot(to_frames(images))
-    assert np.median(last.checkpoint.state.keyframe.log_magnification) > 0.01
+    assert np.median(last.checkpoint.state.keyframe.canvas.maps[Map.LOG_MAGNIFICATION]) > 0.01
 
 
 def extract_fine_detail(image):

@@ -23,7 +23,7 @@ def draw_step(column, height, noise=0.0):
     descriptor[:, column:, :3] += height
     descriptor += noise
     detail = extract_detail(np.uint8(255 * descriptor[..., :3]), 1, (48, 96))
-    return Mock(descriptor=descriptor, detail=detail)
+    return Mock(descriptor=255 * descriptor, detail=detail)
 
 
 @pytest.mark.parametrize(

@@ -42,8 +42,8 @@ def fit_color_map(image: torch.Tensor, target: torch.Tensor) -> AffineColorMap:
 def apply_color_map(image: torch.Tensor, color_map: AffineColorMap) -> torch.Tensor:
     """Applies an affine colour map to an image, (1, 3, H, W). The result is not clamped."""
     matrix, offset = color_map
-    mapped = matrix.to(image) @ image[0].flatten(1) + offset.to(image)
-    return mapped.view_as(image)
+    mapped = matrix.to(image) @ image[0].flatten(1)
+    return mapped.add_(offset.to(image)).view_as(image)
 
 
 def match_colors(image: torch.Tensor, target: torch.Tensor) -> torch.Tensor:
@@ -69,7 +69,7 @@ class Gamut:
         self._axes = torch.linalg.eigh(covariance)[1].float()  # by increasing variance
         quantiles = sample.new_tensor([outlier_fraction, 1 - outlier_fraction])
         coordinates = self._axes.T @ sample[0].flatten(1)
-        self._lower, self._upper = coordinates.quantile(quantiles, dim=1, keepdim=True)
+        self._limits = coordinates.quantile(quantiles, dim=1).T.tolist()
 
     def clamp(self, image: torch.Tensor, keep_main_axis: bool = False) -> torch.Tensor:
         """Clamps the colours of an image, (1, 3, H, W), to the gamut, and then to [0, 1].
@@ -78,10 +78,9 @@ class Gamut:
         axis of the largest variance, usually luminance, is not clamped to the gamut.
         """
         coordinates = self._axes.T @ image[0].flatten(1)
-        clamped = coordinates.clamp(self._lower, self._upper)
-        if keep_main_axis:
-            clamped[2] = coordinates[2]
-        return (self._axes @ clamped).view_as(image).clamp(0, 1)
+        for axis in range(2 if keep_main_axis else 3):
+            coordinates[axis].clamp_(*self._limits[axis])
+        return (self._axes @ coordinates).view_as(image).clamp_(0, 1)
 
 
 def transfer_luminance(stylized: torch.Tensor, content: torch.Tensor) -> torch.Tensor:

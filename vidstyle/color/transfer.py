@@ -19,8 +19,8 @@ from torch.nn import functional
 from vidstyle.color.linear import Gamut, apply_color_map, fit_color_map
 from vidstyle.color.skin_tone import SkinLimits
 from vidstyle.config.settings import Settings
-from vidstyle.ops.filters import gaussian_blur, guided_filter
-from vidstyle.ops.resize import fit_size, resize, shrink, size_of
+from vidstyle.ops.filters import gaussian_blur, guided_filter, mean_channel
+from vidstyle.ops.resize import fit_size, resize, resize_planes, shrink, size_of
 from vidstyle.ops.sinkhorn import SinkhornTransport
 from vidstyle.ops.style_blend import StyleBlend
 from vidstyle.types import People
@@ -132,15 +132,15 @@ class ColorTransfer:
         if use_palette:
             target = (target + _apply_lut(self._palette, target)) / 2  # the full LUT flattens faces
         if people is None or not people.skin_and_hair.any():
-            result = self._gamut.clamp(mapped + resize(target - small, size_of(image)))
+            result = self._gamut.clamp(mapped + resize_planes(target - small, size_of(image)))
         else:
             people = people.transform(lambda mask: resize(mask, size_of(small), "bilinear"))
             limited = self._skin_limits.apply(target, _to_analysis_size(image), people)
             target = torch.lerp(target, limited, self._preserve_skin)
-            result = mapped + resize(target - small, size_of(image))
+            result = mapped + resize_planes(target - small, size_of(image))
             kept = self._preserve_skin * resize(people.skin_and_hair, size_of(image), "bilinear")
             result = torch.lerp(self._gamut.clamp(result), self.full_gamut.clamp(result), kept)
-        return (result + self._offset).clamp(0, 1)
+        return result.add_(self._offset).clamp_(0, 1)
 
     def style_weights(self, content: Tensor, mask: Tensor) -> Tensor:
         """Returns how much each part of the style image contributes to a region of the content.
@@ -166,8 +166,8 @@ class ColorTransfer:
         In a bright scene, matching the variance would otherwise clip mid-tones such as faces.
         """
         mapped = apply_color_map(image, self._color_map)
-        depth = (self._mean_luminance - mapped.mean(dim=1, keepdim=True)).clamp_min(0)
-        return (mapped + (1 - self._shadow_gain) * depth).clamp(0, 1)
+        depth = (self._mean_luminance - mean_channel(mapped)).clamp_min_(0)
+        return mapped.add_(depth, alpha=1 - self._shadow_gain).clamp_(0, 1)
 
 
 class ShotColors:
@@ -251,6 +251,8 @@ class ShotColors:
 
     def _blend(self, image: Tensor, versions: Sequence[Tensor], blend: StyleBlend) -> Tensor:
         """Moves an image towards its recoloured `versions`, one per style, by the style weights."""
+        if len(versions) == self._amount == 1 and blend.masks is None:
+            return versions[0]
         result = image
         for version, weight in zip(versions, blend.weight_maps(image), strict=False):
             result = result + self._amount * weight * (version - image)
@@ -332,7 +334,7 @@ def _boost_detail(image: Tensor) -> Tensor:
 
 
 def _to_analysis_size(image: Tensor) -> Tensor:
-    return shrink(image, _ANALYSIS_SIDE_PX, min_side=1)
+    return resize_planes(image, fit_size(size_of(image), _ANALYSIS_SIDE_PX, min_side=1))
 
 
 def _sample_colors(image: Tensor) -> Tensor:

@@ -392,7 +392,7 @@ class OptimizeSettings(Section):
     )
     bfloat16: bool = setting(
         True,
-        "run VGG in bfloat16, which is faster, if the CPU supports AVX-512 BF16. Individual "
+        "run VGG and DINOv2 in bfloat16, which is faster, if the CPU supports AVX-512 BF16. Single "
         "strokes then differ from the float32 result; other CPUs use float32, and GPUs the default "
         "of torch, which is TF32 in the convolutions of recent NVIDIA cards",
         is_stable=False,

@@ -3,7 +3,7 @@
 A wall or a clear sky shows no motion, so the estimated flow follows noise there. The strokes on
 such a flat region do show motion, and would make every error of the flow visible.
 
-Frames are (h, w, 3) in [0, 1], and flows are (h, w, 2) in pixels, at the working resolution. Both
+Frames are (h, w, 3) in [0, 255], and flows are (h, w, 2) in pixels, at the working resolution. Both
 sides are at least 16 pixels long.
 """
 
@@ -19,8 +19,8 @@ from vidstyle.ops.resize import divide_size, resize, size_of
 from vidstyle.ops.warp import sample
 from vidstyle.types import AnyArray, BoolMask, FloatArray, Flow, Mask
 
-_MIN_CONTRAST = 30 / 255
-"""Lower limit of the standard deviation, in [0, 1], by which a frame's luma is divided. In a
+_MIN_CONTRAST = 30
+"""Lower limit of the standard deviation, in grey levels, by which a frame's luma is divided. In a
 fainter frame, 8-bit rounding would count as texture."""
 _SPECK_PX = 5
 """Side, in pixels, of the median filter that keeps snow and grain from counting as texture."""
@@ -36,18 +36,18 @@ _HARRIS_SENSITIVITY = 0.03
 horizon: about the smallest ratio of the structure tensor's eigenvalues."""
 _MIN_CHANGE = 0.03
 """Local RMS change of the detail, in standard deviations of the frame, that shows motion."""
-_DETAIL_PER_NOISE = 0.2
-"""Local RMS of the detail that noise causes, per unit of image noise (colours in [0, 1])."""
+_DETAIL_PER_NOISE = 0.2 / 255
+"""Local RMS of the detail that noise causes, per grey level of image noise."""
 _DETAIL_RMS_GREY_LEVELS = 50
 """Local contrast, in 8-bit grey levels, to which `is_camera_static` scales the detail. Farnebäck's
 method underestimates the motion of faint detail."""
 _FLOW_NOISE_PX = 0.2
 """Length, in pixels, up to which a flow vector of noise-free footage counts as no motion. The
 vector may span a keyframe interval."""
-_FLOW_PX_PER_NOISE = 3.0
-"""Expected error of a flow vector, in pixels per unit of image noise (colours in [0, 1])."""
-_BORDER_TOLERANCE = 12 / 255
-"""Largest difference, in [0, 1], between the colours of a plain border around a video."""
+_FLOW_PX_PER_NOISE = 3 / 255
+"""Expected error of a flow vector, in pixels per grey level of image noise."""
+_BORDER_TOLERANCE = 12
+"""Largest difference, in grey levels, between the colours of a plain border around a video."""
 _BORDER_BLUR_PX = 2
 """Width, in pixels, over which scaling and compression spread the edge of a border."""
 _MAX_MOVING_FRACTION = 0.07
@@ -70,15 +70,15 @@ _MIN_RIGID_FRACTION = 2 / 3
 _MIN_SHOWN_FRACTION = 0.2
 """Fraction of a fitted motion that the flow of flat regions must show to confirm that motion.
 Compressed skies show about 0.3, and the wall behind a person or a turntable up to 0.15."""
-_ROUNDING_ERROR = 0.7 / 255
-"""Local RMS difference of two frames' detail, in [0, 1], that rounding and compression cause."""
+_ROUNDING_ERROR = 0.7
+"""Local RMS difference of two frames' detail, in grey levels, from rounding and compression."""
 _MAX_SUBJECT_FRACTION = 0.5
 """Width of the largest flat subject that keeps its own motion, relative to the longer side."""
 _CELL_PX = 4
 """Side, in pixels, of the cells on which the camera is fitted and outlines are filled."""
 
 
-def is_camera_static(image: FloatArray, earlier: FloatArray, noise: float = 0.0) -> bool:
+def is_camera_static(image: AnyArray, earlier: AnyArray, noise: float = 0.0) -> bool:
     """Returns whether the camera stood still between two frames.
 
     A moving camera moves the texture around the first and the last column inside any plain border.
@@ -87,11 +87,11 @@ def is_camera_static(image: FloatArray, earlier: FloatArray, noise: float = 0.0)
     a subject that the camera follows is narrow, and leaves nothing still at the sides.
 
     Args:
-        image, earlier: the two frames, (h, w, 3) in [0, 1]. They need not be consecutive.
-        noise: the colour difference, in [0, 1], that sensor noise can cause. More noise raises the
-            tolerances.
+        image, earlier: the two frames, (h, w, 3) in [0, 255]. They need not be consecutive.
+        noise: the colour difference, in grey levels, that sensor noise can cause. More noise raises
+            the tolerances.
     """
-    frames = np.stack([image, earlier])
+    frames = np.stack([image, earlier], dtype=np.float32)
     left, right = _measure_left_border(frames), _measure_left_border(frames[:, :, ::-1])
     interiors = frames[:, :, left : image.shape[1] - right]
     details = np.stack([_extract_detail(interior) for interior in interiors])
@@ -119,7 +119,7 @@ def _measure_left_border(frames: FloatArray) -> int:
     """Returns the width, in pixels, of a plain border with a straight edge, or 0 without one.
 
     Args:
-        frames: frames that must all have the border, (N, h, w, 3) in [0, 1].
+        frames: frames that must all have the border, (N, h, w, 3) in [0, 255].
     """
     half = frames[:, :, : frames.shape[2] // 2 - _BORDER_BLUR_PX]
     is_scene = np.abs(half - half[:, :1, :1]).max(axis=3) > _BORDER_TOLERANCE
@@ -128,17 +128,18 @@ def _measure_left_border(frames: FloatArray) -> int:
 
 
 def stabilize_flows(
-    images: Sequence[FloatArray], flows: Sequence[Flow], noises: Sequence[float]
+    images: Sequence[AnyArray], flows: Sequence[Flow], noises: Sequence[float]
 ) -> Iterator[Flow]:
     """Returns consecutive flows of a moving camera, in which flat regions follow that camera.
 
     Textured regions keep their estimated flow, and so does a flat subject, such as a plain shirt.
 
     Args:
-        images: N + 1 consecutive frames, each (h, w, 3) in [0, 1]. N must be at least 1.
+        images: N + 1 consecutive frames, each (h, w, 3) in [0, 255]. N must be at least 1.
         flows: the N flows from each frame into the frame before, each (h, w, 2) in pixels.
-        noises: for each flow, the colour difference, in [0, 1], that sensor noise can cause.
+        noises: for each flow, the colour difference, in grey levels, that sensor noise can cause.
     """
+    images = [image.astype(np.float32) for image in images]
     textured = np.stack([*map(_find_clear_texture, images[1:], noises)])
     cameras = _estimate_camera_motions(flows, textured.mean(axis=0) > 0.5)
     return map(_stabilize_flow, images[1:], images, flows, cameras, textured)

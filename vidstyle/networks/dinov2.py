@@ -29,10 +29,12 @@ class DINOv2(nn.Module):
     Args:
         state: the weights, with the keys of `transformers.Dinov2Model`.
         depth: the number of transformer blocks to keep, from 1 to 12.
+        dtype: the type in which the blocks compute. Their outputs are always float32.
     """
 
-    def __init__(self, state: Mapping[str, Tensor], depth: int) -> None:
+    def __init__(self, state: Mapping[str, Tensor], depth: int, dtype: torch.dtype) -> None:
         super().__init__()
+        self._dtype = dtype
         self._kernels = state["embeddings.patch_embeddings.projection.weight"]
         self._bias = state["embeddings.patch_embeddings.projection.bias"]
         positions = state["embeddings.position_embeddings"]
@@ -40,7 +42,7 @@ class DINOv2(nn.Module):
         side = math.isqrt(positions.shape[1] - 1)
         self._positions = positions[:, 1:].mT.reshape(1, CHANNELS, side, side)
         self._blocks = nn.ModuleList(_build_block(state, index) for index in range(depth))
-        self.eval().requires_grad_(False)
+        self.to(dtype).eval().requires_grad_(False)
 
     def forward(self, image: Tensor) -> list[Tensor]:
         """Returns the output of each block, (1, 384, h, w), without the class token.
@@ -51,11 +53,11 @@ class DINOv2(nn.Module):
         patches = functional.conv2d(image, self._kernels, self._bias, stride=PATCH_PX)
         grid = patches.shape[2:]
         patches += functional.interpolate(self._positions, grid, mode="bicubic")
-        tokens = torch.cat([self._class_token, patches.flatten(2).mT], dim=1)
+        tokens = torch.cat([self._class_token, patches.flatten(2).mT], dim=1).to(self._dtype)
         outputs = []
         for block in self._blocks:
             tokens = block(tokens)
-            outputs.append(tokens[:, 1:].mT.unflatten(2, grid))
+            outputs.append(tokens[:, 1:].mT.unflatten(2, grid).float())
         return outputs
 
 

@@ -85,7 +85,7 @@ def resolve_model(model: PathLike) -> Any:
 
 
 @cache
-def load_dinov2(depth: int) -> DINOv2:
+def load_dinov2(depth: int, dtype: torch.dtype = torch.float32) -> DINOv2:
     """Loads the first `depth` blocks of DINOv2-S on the CPU. Callers share the network.
 
     Raises:
@@ -93,7 +93,7 @@ def load_dinov2(depth: int) -> DINOv2:
     """
     path = download_dinov2()
     with _report_damage(path):
-        return DINOv2(_read_state(path, prefix=""), depth)
+        return DINOv2(_read_state(path, prefix=""), depth, dtype)
 
 
 def normalize_imagenet(image: Tensor) -> Tensor:

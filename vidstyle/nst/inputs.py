@@ -9,7 +9,7 @@ from typing import Generic, NamedTuple
 import torch
 from torch import Tensor
 
-from vidstyle.ops.resize import resize
+from vidstyle.ops.resize import resize, resize_planes
 from vidstyle.ops.style_blend import StyleBlend
 from vidstyle.ops.tiling import crop
 from vidstyle.subjects.saliency import Saliency
@@ -68,7 +68,7 @@ class StylizationInputs(NamedTuple):
     def resize(self, size: Size) -> StylizationInputs:
         """Returns the inputs at `size`. Images are resized bicubically, and masks bilinearly."""
         return self.transform(
-            lambda tensor: resize(tensor, size, "bilinear" if tensor.shape[1] == 1 else "bicubic")
+            lambda x: resize(x, size, "bilinear") if x.shape[1] == 1 else resize_planes(x, size)
         )
 
     def crop(self, tile: Region) -> StylizationInputs:

@@ -10,6 +10,7 @@ from torch import Tensor
 
 from vidstyle.errors import VidstyleError
 from vidstyle.networks.vgg import VGG, Features
+from vidstyle.ops.filters import mean_channel
 
 Loss = Callable[[Features], Tensor]
 """A loss term: maps the activations of each layer to a scalar. The key "input" holds the image."""
@@ -77,5 +78,5 @@ class Objective:
 
 def _damp_chroma_gradient(image: Tensor) -> Tensor:
     """Returns the image unchanged, but scales its chroma's gradient by `_QUARTER_CHROMA_WEIGHT`."""
-    chroma = image - image.mean(dim=1, keepdim=True)
+    chroma = image - mean_channel(image)
     return image - (1 - _QUARTER_CHROMA_WEIGHT) * (chroma - chroma.detach())

@@ -4,16 +4,10 @@ from __future__ import annotations
 
 import torch
 
-_ITERATIONS = 30
+_ITERATIONS = 10
 """Number of Sinkhorn iterations. With fewer, the targets are used less evenly."""
-_HARD_ASSIGNMENT_POTENTIAL_WEIGHT = 0.8
-"""Factor on the dual potential in `SinkhornTransport.hard_assignment`. At 0, each point gets its
-nearest target. At 1, the potential puts speckles into flat regions."""
-_CPU_BATCH_SIZE = 128
-"""Points per batch of `SinkhornTransport.hard_assignment`. The scores of a batch of this size stay
-in the CPU's cache."""
-_GPU_BATCH_SIZE = 4096
-"""Points per batch on a GPU, where each call has a fixed cost. The scores take up to 67 MB."""
+_OVERRELAXATION = 1.5
+"""Factor on the change of each iteration, which then achieves as much as three plain iterations."""
 
 
 class SinkhornTransport:
@@ -28,41 +22,29 @@ class SinkhornTransport:
         targets: the candidates to which points are assigned, (M, D).
         sigma: the standard deviation of the Gaussian kernel, in the unit of the points. A larger
             value spreads each point over more targets.
+
+    Attributes:
+        potential: each target's bonus, (M,), in the unit of half a squared distance.
     """
 
     def __init__(self, points: torch.Tensor, targets: torch.Tensor, sigma: float) -> None:
         self._targets = targets / sigma**2
         # −|p − t|² / 2σ², expanded. The point's own norm is constant in a row, so it is left out.
         self._offsets = -targets.square().sum(dim=1) / (2 * sigma**2)
-        kernel = _softmax(torch.addmm(self._offsets, points, self._targets.T)) + 1e-20
-        target_scales = torch.ones_like(kernel[0])
-        for _ in range(_ITERATIONS):
-            point_scales = 1 / (kernel @ target_scales)
-            target_scales = 1 / (kernel.T @ point_scales)
-            # With few colours, the scales would overflow unless they are centred on 1.
-            target_scales = target_scales / (target_scales.min() * target_scales.max()).sqrt()
-        self._potential = target_scales.log()
+        kernel = _softmax(torch.addmm(self._offsets, points, self._targets.T)).add_(1e-20)
+        point_potential, potential = torch.zeros_like(kernel[:, 0]), -kernel.sum(dim=0).log()
+        for _ in range(_ITERATIONS - 1):
+            # With few colours, the exponentials would overflow unless they are centred on 1.
+            center = (potential.min() + potential.max()) / 2
+            point_potential, potential = point_potential + center, potential - center
+            point_potential.lerp_(-(kernel @ potential.exp()).log(), _OVERRELAXATION)
+            potential.lerp_(-(point_potential.exp() @ kernel).log(), _OVERRELAXATION)
+        self._offsets += potential
+        self.potential = sigma**2 * potential
 
     def soft_assignment(self, points: torch.Tensor) -> torch.Tensor:
         """Returns the weight of each target, (N, M), for points, (N, D). Each row sums to 1."""
-        return _softmax(torch.addmm(self._offsets + self._potential, points, self._targets.T))
-
-    def hard_assignment(self, points: torch.Tensor, damping: torch.Tensor) -> torch.Tensor:
-        """Returns the index of the best target, (N,), for each of the points, (N, D).
-
-        The best target is the nearest target, except that otherwise rare targets get a bonus. The
-        method is much faster than `soft_assignment`, but uses the targets less evenly, because the
-        bonus is only a fraction of the dual potential.
-
-        Args:
-            damping: the fraction that is taken off the bonus for each point, (N,) in [0, 1].
-        """
-        bonus = _HARD_ASSIGNMENT_POTENTIAL_WEIGHT * self._potential
-        # Homogeneous coordinates spare `addmm`'s copy of the offsets into every row.
-        targets = torch.cat([self._targets.T, torch.stack([self._offsets + bonus, -bonus])])
-        points = torch.column_stack([points, torch.ones_like(damping), damping])
-        batch_size = _CPU_BATCH_SIZE if points.is_cpu else _GPU_BATCH_SIZE
-        return find_best_matches(points, targets, batch_size)
+        return _softmax(torch.addmm(self._offsets, points, self._targets.T))
 
 
 def _softmax(scores: torch.Tensor) -> torch.Tensor:
@@ -88,5 +70,5 @@ def find_best_matches(points: torch.Tensor, targets: torch.Tensor, batch_size: i
 def _row_argmax(scores: torch.Tensor) -> torch.Tensor:
     """Returns the column index of the maximum, (N,), in each row of a matrix, (N, M)."""
     if scores.is_cpu:  # NumPy's argmax is vectorised, and several times faster
-        return torch.from_numpy(scores.numpy().argmax(axis=1))
+        return torch.from_numpy(scores.float().numpy().argmax(axis=1))
     return scores.argmax(dim=1)

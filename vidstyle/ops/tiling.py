@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterable, Iterator
+from typing import Any
 
 import cv2
 import torch
@@ -16,8 +17,7 @@ MAX_TILE_PIXELS = 300_000
 """Largest area of a tile, in pixels and before rounding, for refinement and patch replacement. The
 memory that these stages need grows with this area."""
 _TILE_OVERHEAD_PIXELS = 2000
-"""The fixed cost of one more tile, as an area in pixels. A tile that is small enough is split only
-if the split saves more pixels than this."""
+"""The usual fixed cost of one more tile, as an area in pixels."""
 _ROUNDED_SIDES = 4
 """Number of steps into which an image's side is divided when the sides of tiles are rounded up.
 More steps waste fewer pixels, but give more tile shapes."""
@@ -30,7 +30,10 @@ in this margin."""
 
 
 def split_into_tiles(
-    mask: torch.Tensor, max_pixels: float = math.inf, is_rounded: bool = False
+    mask: torch.Tensor,
+    max_pixels: float = math.inf,
+    is_rounded: bool = False,
+    overhead: int = _TILE_OVERHEAD_PIXELS,
 ) -> list[Region]:
     """Returns tiles that cover the positive pixels of a mask, (1, 1, H, W), with a margin.
 
@@ -40,6 +43,7 @@ def split_into_tiles(
         is_rounded: whether to round the sides of the tiles up to quarters of the image's sides,
             plus margins. Images up to 1024 pixels then have at most 16 tile shapes. GPU backends
             compile and keep a convolution for each shape.
+        overhead: the pixels that a split must save, if the tile is small enough already.
     """
     height, width = size_of(mask)
     binary = (mask[0, 0] > 0).byte().numpy()
@@ -69,7 +73,7 @@ def split_into_tiles(
         if not splits:
             return [enlarge(tile)]
         halves = min(splits, key=cost)
-        if _area(tile) <= max_pixels and cost([region]) <= cost(halves) + _TILE_OVERHEAD_PIXELS:
+        if _area(tile) <= max_pixels and cost([region]) <= cost(halves) + overhead:
             return [enlarge(tile)]
         return [tile for half in halves for tile in cover(half)]
 
@@ -82,7 +86,7 @@ def update_tiles(
     update: Callable[[Region, torch.Tensor, StepCallback], torch.Tensor],
     on_step: StepCallback = ignore_progress,
     max_pixels: float = MAX_TILE_PIXELS,
-    is_rounded: bool = False,
+    **options: Any,
 ) -> torch.Tensor:
     """Updates the masked part of an image, (1, C, H, W), tile by tile, and returns a new image.
 
@@ -92,11 +96,10 @@ def update_tiles(
         mask: positive at the pixels that the tiles must cover, (1, 1, H, W).
         update: a function (tile, pixels, progress callback of the tile) → new pixels. The pixels,
             (1, C, h, w), include the results of earlier tiles where tiles overlap.
-        max_pixels: the largest area of a tile, before rounding.
-        is_rounded: whether to round the tiles up to a few shapes; see `split_into_tiles`.
+        max_pixels, options: see `split_into_tiles`.
     """
     result = image.clone()
-    tiles = split_into_tiles(mask, max_pixels, is_rounded)
+    tiles = split_into_tiles(mask, max_pixels, **options)
     for index, tile in enumerate(tiles):
         report = sub_progress(on_step, index / len(tiles), 1 / len(tiles), len(tiles) == 1)
         pixels = crop(result, tile)

@@ -80,7 +80,7 @@ _MIN_EPISODE_LOG_DISTANCE = 0.03
 """Log distance from full light at which an episode begins and ends."""
 _EPISODE_LOG_DEPTHS = 0.3, 0.45
 """Log distances from full light that an episode must reach to begin to count, and to count fully.
-`Stylization.render` shows smaller changes."""
+`temporal.rendering` shows smaller changes."""
 _EPISODE_COVERAGES = 0.25, 0.5
 """Fractions of an episode's change that the least changed cell must show for the episode to begin
 to count, and to count fully. A shadow or a lens's dark corners leave some cell unchanged."""

@@ -11,7 +11,7 @@ import numpy as np
 from vidstyle.flow.estimators import farneback
 from vidstyle.ops.filters import high_pass
 from vidstyle.ops.resize import resize, size_of
-from vidstyle.ops.warp import flow_to_positions, resize_flow
+from vidstyle.ops.warp import resize_flow
 from vidstyle.types import FloatArray, Flow, ImageUint8, Size
 
 NOISE_GAP_FRAMES = 2
@@ -32,8 +32,8 @@ _GRAIN_SIGMA_PX = 2
 """Standard deviation, in pixels, of the high-pass filter that extracts a frame's finest detail."""
 _BLOCKS = 8, 8
 """Rows and columns of the grid of blocks in which the noise is measured separately."""
-_MAX_BLOCK_ROWS = 48
-"""Number of pixel rows of a block in which the noise is measured. More rows only take more time."""
+_MAX_BLOCK_PX = 48
+"""Side, in pixels, of the part of a block in which the noise is measured. More only takes time."""
 _CALM_QUANTILE = 0.25
 """Quantile of the blocks' residuals that is taken as the noise. Blocks with larger residuals may
 show errors of the flow. At least this fraction of the blocks must also be unclipped."""
@@ -70,12 +70,12 @@ class Noise(NamedTuple):
 
     @property
     def margin(self) -> float:
-        """Colour difference in [0, 1] that sensor noise can cause between two aligned frames.
+        """Colour difference, in grey levels, that noise can cause between two aligned frames.
 
         Comparisons at the working resolution add this margin to their fixed tolerances. Those
         tolerances already cover the noise of ordinary footage, whose margin is therefore 0.
         """
-        return _PEAK_TO_MEAN_RATIO * max(self.coarse - _CLEAN_NOISE_GREY_LEVELS, 0) / 255
+        return _PEAK_TO_MEAN_RATIO * max(self.coarse - _CLEAN_NOISE_GREY_LEVELS, 0)
 
     def follow(self, position: int, images: Sequence[ImageUint8], working_size: Size) -> Noise:
         """Returns the noise estimate for the next frame, measured anew in every eighth frame.
@@ -94,7 +94,7 @@ class Noise(NamedTuple):
         return Noise(*np.maximum(measured, self.amplify(_DECAY)).tolist())
 
     def remove(self, difference: FloatArray) -> FloatArray:
-        """Removes the noise from the difference, (h, w, C), of two frames in [0, 1].
+        """Removes the noise from the difference, (h, w, C), of two frames in grey levels.
 
         Fine detail is shrunk towards 0 by `margin`. Smooth changes, such as lighting, remain.
         """
@@ -131,11 +131,16 @@ def _measure_residual(image: ImageUint8, other: ImageUint8, flow: Flow) -> float
     Lighting is filtered out, and the result is a low quantile over the blocks of the image. `flow`
     points from `image` into `other`, and may have any size.
     """
-    blocks_of_rows = np.array_split(np.arange(len(image)), _BLOCKS[0])
-    rows = np.concatenate([block[:_MAX_BLOCK_ROWS] for block in blocks_of_rows])
-    positions = flow_to_positions(resize_flow(flow, size_of(other)))[rows]
+    rows, columns = (
+        np.concatenate([block[:_MAX_BLOCK_PX] for block in np.array_split(np.arange(side), count)])
+        for side, count in zip(size_of(image), _BLOCKS, strict=True)
+    )
+    samples = np.ix_(rows, columns)
+    positions = resize_flow(flow, size_of(other))[samples] + np.dstack(
+        np.meshgrid(columns, rows)
+    ).astype(np.float32)
     warped = cv2.remap(other, positions, None, cv2.INTER_CUBIC, borderMode=cv2.BORDER_REPLICATE)
-    image = image[rows]
+    image = image[samples]
     residual = high_pass(image.astype(np.float32) - warped, _LIGHTING_SIGMA_PX)
     brightness = resize(image, _BLOCKS, "area")
     is_unclipped = brightness == brightness.clip(*_CLIPPED_GREY_LEVELS)

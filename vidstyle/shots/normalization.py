@@ -71,7 +71,11 @@ class NormalizedFrame(Frame):
         Args:
             stylized: the stylization of this frame, (H, W, 3) in [0, 255], at the size of `image`.
         """
-        image = self.original.image.copy()
+        image = self.original.image
+        is_alike = (stylized.shape, stylized.dtype) == (image.shape, image.dtype)
+        if is_alike and self.opacity == 1 and all(self.display_gain == 1):
+            return stylized
+        image = image.copy()
         active = image[self.active_area]
         stylized = _brighten(stylized, np.maximum(self.display_gain, 1), white=255)
         factors: Any = np.minimum(self.display_gain, 1, dtype=float) * (
@@ -87,13 +91,13 @@ class NormalizedFrame(Frame):
     def normalize_finished(self, finished: ImageArray) -> FloatArray:
         """Removes the letterbox and display gain from a finished image of this frame, (H, W, 3).
 
-        The result is in [0, 1], except for highlights that are too bright for the display gain.
+        The result is in [0, 255], except for highlights that are too bright for the display gain.
         """
         image = to_float(finished[self.active_area])
         filmed = to_float(self.original.image[self.active_area])
         dimming = np.minimum(self.display_gain, 1)
         normalized = _divide_by_gain(image, dimming) * (dimming / np.maximum(filmed, dimming))
-        return _brighten(normalized, 1 / np.maximum(self.display_gain, 1), white=1)
+        return 255 * _brighten(normalized, 1 / np.maximum(self.display_gain, 1), white=1)
 
 
 def normalize_frames(

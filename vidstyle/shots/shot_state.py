@@ -17,7 +17,7 @@ from vidstyle.shots.noise import Noise, measure_noise
 from vidstyle.shots.normalization import NormalizedFrame
 from vidstyle.shots.scan import MAX_HELD_FRAMES
 from vidstyle.subjects.captions import CaptionHistory
-from vidstyle.types import AnyArray, FloatArray, ImageArray, to_float
+from vidstyle.types import AnyArray, FloatArray, ImageArray, ImageUint8, to_float
 
 _NOISE_FRAMES = 27
 """Number of frames, from the reference frame on, in which a shot's noise is first measured."""
@@ -35,14 +35,14 @@ class Painting(NamedTuple):
     frame: ImageArray
     """The normalised input frame, (H, W, 3)."""
     guide: FloatArray
-    """The `FrameContent.guide` of the input frame."""
+    """The `Analogy` guide of the input frame."""
 
     @classmethod
     def create(cls, image: FloatArray, frame: ImageArray, guide: FloatArray) -> Painting:
-        """Returns the record of a normalised painting, (H, W, 3) roughly in [0, 1]."""
+        """Returns the record of a normalised painting, (H, W, 3) roughly in [0, 255]."""
         if frame.dtype == np.uint8:
-            return cls(cv2.convertScaleAbs(image, alpha=255), frame, guide)
-        return cls((255 * image).astype(np.float16), frame, guide)
+            return cls(cv2.convertScaleAbs(image), frame, guide)
+        return cls(image.astype(np.float16), frame, guide)
 
     def __hash__(self) -> int:
         """Returns a hash of the identity, by which a painting's search index is cached."""
@@ -56,8 +56,8 @@ class ShotState(NamedTuple):
     """The reference frame to which the colour transfer is fitted, with its background model."""
     noise: Noise
     """The current estimate of the sensor noise."""
-    image: FloatArray
-    """The latest normalised frame at the working resolution, (h, w, 3) in [0, 1]."""
+    image: ImageUint8
+    """The latest normalised frame at the working resolution, (h, w, 3)."""
     time: float
     """Time of the latest frame since the start of the shot, in seconds."""
     paintings: tuple[Painting, ...] = ()
@@ -73,11 +73,10 @@ class ShotState(NamedTuple):
         time = float(frame.time)
         seconds = float(np.clip(time - self.time, 0, _MAX_FRAME_SECONDS))
         small = resize(frame.rgb, size_of(self.image))
-        image = to_float(small)
         reference = self.reference
         if settings.color_transfer and not (frame.is_black or is_black(small)):
-            reference = reference.follow(image, seconds)
-        return self._replace(reference=reference, image=image, time=time)
+            reference = reference.follow(to_float(small), seconds)
+        return self._replace(reference=reference, image=small, time=time)
 
 
 def analyze_shot(
@@ -97,9 +96,9 @@ def analyze_shot(
     position = min(max(reference - first.index, 0), MAX_HELD_FRAMES)
     start = [first, *islice(frames, position + _NOISE_FRAMES - 1)]
     image = start[position].rgb
-    small = to_float(shrink(image, settings.working_size))
+    small = shrink(image, settings.working_size)
     state = ShotState(
-        ColorReference.start(small),
+        ColorReference.start(to_float(small)),
         measure_noise([frame.filmed for frame in start[position:]], size_of(small)),
         small,
         float(first.time),

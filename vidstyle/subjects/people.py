@@ -18,8 +18,9 @@ from torch import Tensor
 from torch.nn import functional
 
 from vidstyle.config.settings import Settings
+from vidstyle.device import has_native_bfloat16
 from vidstyle.errors import WeightsError
-from vidstyle.networks.dinov2 import CHANNELS, PATCH_PX
+from vidstyle.networks.dinov2 import CHANNELS, PATCH_PX, DINOv2
 from vidstyle.networks.weights import (
     download_dinov2,
     is_offline,
@@ -87,7 +88,10 @@ _PERSON_RADIUS_FRACTION = 1 / 6
 
 
 def find_people(
-    frame: FloatArray, detector: PeopleDetector = "dinov2", is_coarse: bool = False
+    frame: FloatArray,
+    detector: PeopleDetector = "dinov2",
+    is_coarse: bool = False,
+    bfloat16: bool = False,
 ) -> People[Mask]:
     """Returns the masks of the people in a frame, at the frame's size.
 
@@ -95,6 +99,7 @@ def find_people(
         frame: an unstylized image, (h, w, 3) in [0, 1].
         detector: the result of `choose_detector`. "hue" finds only skin, and "none" finds nobody.
         is_coarse: whether to search in a third of the time, which misses small faces.
+        bfloat16: whether to compute in bfloat16 on a CPU that has it, in a third of the time.
 
     Raises:
         WeightsError: DINOv2 is damaged, or cannot be downloaded.
@@ -106,7 +111,7 @@ def find_people(
     patch_px = max(math.sqrt(math.prod(size) / _MAX_PATCHES), _MIN_PATCH_PX)
     image = prepare_image(frame, patch_px / _COARSE_SCALE if is_coarse else patch_px)
     probe = _load_probe()
-    logits = functional.conv2d(extract_features(image), probe["weight"], probe["bias"])
+    logits = functional.conv2d(extract_features(image, bfloat16), probe["weight"], probe["bias"])
     cells = to_array(functional.pixel_shuffle(logits, CELLS_PER_PATCH).sigmoid(), np.float32)
     small = resize(image, divide_size(size_of(image), _EDGE_CELL_PX))
     faces, skin, hair, human = np.moveaxis(_align_with_edges(cells, small), 2, 0)
@@ -160,7 +165,7 @@ def choose_detector(settings: Settings) -> PeopleDetector:
         raise WeightsError(f"{error}; {advice}") from error
 
 
-def load_detector(detector: PeopleDetector) -> None:
+def load_detector(detector: PeopleDetector, bfloat16: bool = False) -> None:
     """Loads the model of a detector, if any, which `find_people` would load on first use.
 
     Raises:
@@ -174,7 +179,7 @@ def load_detector(detector: PeopleDetector) -> None:
         condition = "" if is_offline() else " with HF_HUB_OFFLINE=1"
         advice = f"this job began with DINOv2, and --fresh{condition} starts anew"
         raise WeightsError(f"{error}; {advice}") from error
-    load_dinov2(max(PROBE_BLOCKS))
+    _load_network(bfloat16)
 
 
 def prepare_image(frame: FloatArray, patch_px: float) -> FloatArray:
@@ -189,9 +194,9 @@ def prepare_image(frame: FloatArray, patch_px: float) -> FloatArray:
     return resize(stretched, (height, width)).clip(0, 1)
 
 
-def extract_features(image: FloatArray) -> Tensor:
+def extract_features(image: FloatArray, bfloat16: bool = False) -> Tensor:
     """Returns the probe's input, (1, C, rows, columns), for a result of `prepare_image`."""
-    outputs = load_dinov2(max(PROBE_BLOCKS))(normalize_imagenet(to_tensor(image)))
+    outputs = _load_network(bfloat16)(normalize_imagenet(to_tensor(image)))
     patches = (outputs[block - 1].movedim(1, 3) for block in PROBE_BLOCKS)
     normalized = [functional.layer_norm(features, [CHANNELS]) for features in patches]
     return torch.cat(normalized, dim=3).movedim(3, 1)
@@ -208,6 +213,11 @@ def _align_with_edges(probabilities: FloatArray, image: FloatArray) -> FloatArra
 def _to_mask(probabilities: Mask, limits: tuple[float, float], size: Size) -> Mask:
     """Returns a mask of `size` that rises from 0 to 1 between two probabilities."""
     return ramp(resize(probabilities, size, "bilinear"), *limits)
+
+
+def _load_network(bfloat16: bool) -> DINOv2:
+    is_fast = bfloat16 and has_native_bfloat16(torch.device("cpu"))
+    return load_dinov2(max(PROBE_BLOCKS), torch.bfloat16 if is_fast else torch.float32)
 
 
 @cache

@@ -91,23 +91,25 @@ class Analogy:
     weights of K ≥ 0 styles.
 
     Args:
-        painting: the user's image, (H, W, 3) roughly in [0, 1].
+        painting: the user's image, (H, W, 3) roughly in [0, 255].
         frame: the frame under the painting, (H, W, 3).
         guide: the guide of `frame`.
         faces: a rough mask of the faces in `frame`, (n, m) in [0, 1] of any size.
     """
 
     def __init__(
-        self, painting: FloatArray, frame: ImageArray, guide: FloatArray, faces: Mask
+        self, painting: AnyArray, frame: ImageArray, guide: FloatArray, faces: Mask
     ) -> None:
         self._guide = guide
         self._size = size_of(guide)
         self._contrast = max(float(guide[..., :3].std()), _MIN_CONTRAST)
+        brushwork = measure_brushwork(painting, frame, self._size)
+        painting = np.divide(painting, 255, dtype=np.float32)
         colors, paint = guide[..., :3], resize(painting, self._size, "area")
         drawings = _find_drawings(colors, paint - colors, faces)
         difference = gaussian_blur(np.abs(paint - colors).max(axis=2), 1)
         bare = (2 - difference / _MAX_BARE_DIFFERENCE).clip(0, 1)
-        self._surface = np.dstack([measure_brushwork(painting, frame, self._size), bare])
+        self._surface = np.dstack([brushwork, bare])
         # Only what a colour map cannot explain is copied, so a frame keeps its own shapes.
         weights = (1 - bare + 1e-6) * (1 - drawings + 1e-3)
         self._color_map = _regress_colors(colors, paint, weights)
@@ -133,9 +135,9 @@ class Analogy:
             mask: positive at the pixels to paint, (h, w), and not all zero.
 
         Returns:
-            The paint, (H, W, 3) roughly in [0, 1]; the confidence that the painting shows what the
-            frame shows; and the paint's `measure_brushwork`. The masks are (h, w) in [0, 1]. All
-            three results are valid only within `mask`.
+            The paint, (H, W, 3) roughly in [0, 255]; the confidence that the painting shows what
+            the frame shows; and the paint's `measure_brushwork`. The masks are (h, w) in [0, 1].
+            All three results are valid only within `mask`.
         """
         is_near = grow_mask((mask > 0).astype(np.uint8), _PATCH_RADIUS_PX + 2) > 0
         is_needed = is_near[::_NODE_SPACING_PX, ::_NODE_SPACING_PX]
@@ -156,7 +158,7 @@ class Analogy:
         confidence = np.interp(mismatch / self._contrast, _RELATIVE_MISMATCHES, (1, 0))
         other_style = error[..., 3:].clip(0).sum(axis=2).clip(0, 1)
         confidence *= 1 - other_style
-        return image, confidence.astype(np.float32), surface[..., 0]
+        return 255 * image, confidence.astype(np.float32), surface[..., 0]
 
     def _recolor(self, frame: ImageArray, surface: FloatArray) -> FloatArray:
         """Applies the colour map to a frame, (H, W, 3), and returns values roughly in [0, 1].
@@ -222,11 +224,16 @@ class Analogy:
         return result
 
 
-def measure_brushwork(painting: FloatArray, frame: ImageArray, size: Size) -> Mask:
+def create_guide(colors: AnyArray, style_weights: FloatArray) -> FloatArray:
+    """Returns a guide, given a frame, (h, w, 3), and style weights, (h, w, K), both in [0, 255]."""
+    return np.divide(np.dstack([colors, style_weights]), 255, dtype=np.float32)
+
+
+def measure_brushwork(painting: AnyArray, frame: ImageArray, size: Size) -> Mask:
     """Returns where a painting hides a frame's fine detail: 1 under a brush, and 0 under a grade.
 
     Args:
-        painting: (H, W, 3) roughly in [0, 1].
+        painting: (H, W, 3) roughly in [0, 255].
         frame: the frame under the painting, (H, W, 3).
         size: the working resolution, (h, w), which is the shape of the result.
     """
@@ -235,7 +242,8 @@ def measure_brushwork(painting: FloatArray, frame: ImageArray, size: Size) -> Ma
         return gaussian_blur(resize(values, size, "area"), _POOLING_SIGMA_PX)
 
     sigma = _DETAIL_SIGMA_PX * len(frame) / size[0]
-    painted, filmed = (high_pass(x.mean(axis=2), sigma) for x in (painting, to_float(frame)))
+    images = np.divide(painting, 255, dtype=np.float32), to_float(frame)
+    painted, filmed = (high_pass(image.mean(axis=2), sigma) for image in images)
     deviations = np.sqrt((average(painted**2) + _FLAT_VARIANCE) * average(filmed**2))
     covariance = np.abs(average(painted * filmed))
     correlation = (covariance + _FLAT_VARIANCE) / (deviations + _FLAT_VARIANCE)

@@ -2,15 +2,56 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
 from typing import NamedTuple
 
+import cv2
 import numpy as np
 import torch
 
-from vidstyle.ops.filters import box_blur, dilate
-from vidstyle.ops.resize import resize, size_of
-from vidstyle.ops.warp import remap_tensor
-from vidstyle.types import FloatArray, Size
+from vidstyle.ops.filters import dilate
+from vidstyle.ops.resize import resize, shrink, size_of
+from vidstyle.types import AnyArray, FloatArray, Size
+
+_BATCH_PATCHES = 1024
+"""Number of patches that are cut or pasted at once, whose pixels stay in the CPU's cache."""
+_MIN_TEXTURE_RANGE = 1e-6
+"""Smallest range of a `Texture`'s values, which keeps a flat image from dividing by zero."""
+
+
+class Texture(NamedTuple):
+    """An image in four 8-bit channels, which OpenCV samples three times as fast as floats."""
+
+    pixels: AnyArray
+    """The quantised RGB values and one unused channel, (h, w, 4) uint8."""
+    low: float
+    """The value for which a pixel of 0 stands."""
+    step: float
+    """The difference in value between two adjacent 8-bit levels."""
+
+    @classmethod
+    def quantize(cls, image: torch.Tensor, scale: float = 1) -> Texture:
+        """Shrinks an image, (1, 3, h, w) on the CPU, by `scale`, and spreads it over 256 levels."""
+        image = shrink(image, round(scale * max(size_of(image))), "bilinear", 1)
+        low, high = map(float, image.aminmax())
+        step = max(high - low, _MIN_TEXTURE_RANGE) / 255
+        planes = [cv2.convertScaleAbs(x, None, 1 / step, -low / step) for x in image[0].numpy()]
+        return cls(cv2.merge([*planes, planes[0]]), low, step)
+
+    def sample(self, positions: AnyArray) -> torch.Tensor:
+        """Samples bilinearly at positions, (N, K, 2) as (x, y), and returns (N, K · 3) float32.
+
+        (0, 0) is the centre of the top left pixel. The border is reflected.
+        """
+        samples = np.empty((*positions.shape[:2], 3), np.float32)
+        for top in range(0, len(positions), _BATCH_PATCHES):
+            rows = slice(top, top + _BATCH_PATCHES)
+            pixels = cv2.remap(
+                self.pixels, positions[rows], None, cv2.INTER_LINEAR, borderMode=cv2.BORDER_REFLECT
+            )
+            rgb = cv2.cvtColor(pixels, cv2.COLOR_RGBA2RGB)
+            cv2.addWeighted(rgb, self.step, rgb, 0, self.low, samples[rows], cv2.CV_32F)
+        return torch.from_numpy(samples).flatten(1)
 
 
 class Poses(NamedTuple):
@@ -62,26 +103,21 @@ class Poses(NamedTuple):
         """
         return Poses(self.size, self.centers[indices], self.angles[indices] - targets.angles)
 
-    def cut(self, image: torch.Tensor, side: int, spacing: float = 1) -> torch.Tensor:
-        """Samples a rotated patch at each pose, bilinearly, and returns (N, 3 · side²).
+    def cut(self, texture: Texture, side: int, spacing: float = 1) -> torch.Tensor:
+        """Samples a rotated patch at each pose, bilinearly, and returns (N, side² · 3).
 
         Args:
-            image: the image at any resolution, (1, 3, h, w) on the CPU. The poses are scaled to
-                fit.
+            texture: the image, at any resolution. The poses are scaled to fit.
             side: the number of samples along each side of a patch.
             spacing: the distance between the samples, in pixels of an image of `self.size`.
         """
-        offsets = spacing * (torch.arange(side) - (side - 1) / 2)
-        y, x = torch.cartesian_prod(offsets, offsets).T
-        ones, zeros = torch.ones_like(x), torch.zeros_like(x)
-        # What the row, column, cosine and sine of a pose add to the (x, y) of each sample.
-        terms = (zeros, ones), (ones, zeros), (x, y), (-y, x)
-        basis = torch.stack([torch.stack(pair, dim=1) for pair in terms])
-        basis *= (torch.tensor(size_of(image)) / torch.tensor(self.size)).flip(0)
-        poses = torch.column_stack([self.centers, self.angles.cos(), self.angles.sin()])
-        positions = (poses @ basis.flatten(1)).sub_(0.5).view(-1, side**2, 2)
-        samples = remap_tensor(image, positions.numpy())
-        return samples[0].transpose(0, 1).flatten(1)
+        scale = np.divide(size_of(texture.pixels), self.size)[::-1]
+        angles = self.angles
+        poses = torch.column_stack(
+            [self.centers, angles.cos(), angles.sin(), torch.ones_like(angles)]
+        )
+        positions = poses @ _build_basis(side, spacing, *scale)
+        return texture.sample(positions.view(-1, side**2, 2).numpy())
 
 
 class PatchGrid:
@@ -123,23 +159,34 @@ class PatchGrid:
         The sum is not normalised. For a weighted mean, divide by the result for patches of ones.
 
         Args:
-            patches: one flattened patch per position, (N, C · side²). Patches are pasted upright.
+            patches: one flattened patch per position, (N, side² · C). Patches are pasted upright.
             ramp: the window along one axis, (side,). Its outer product weights each patch.
         """
         side = len(ramp)
         height, width = self.poses.size
         margin = side + self._stride
-        strides = torch.tensor([width + margin, 1])
-        offsets = torch.cartesian_prod(torch.arange(side), torch.arange(side)) @ strides
-        pixels = (self.poses.centers @ strides)[:, None] + offsets
-        values = (
-            patches.reshape(-1, patches.shape[1] // side**2, side**2) * ramp.outer(ramp).flatten()
-        )
-        canvas = patches.new_zeros(values.shape[1], height + margin, width + margin)
-        pixels = pixels.flatten()
-        for plane, channel in zip(canvas, values.unbind(1), strict=True):
-            plane.view(-1).index_add_(0, pixels, channel.flatten())
+        row_px = width + margin
+        offsets = (row_px * torch.arange(side)[:, None] + torch.arange(side)).flatten()
+        corners = row_px * self.poses.centers[:, :1] + self.poses.centers[:, 1:]
+        channels = patches.shape[1] // side**2
+        window = ramp.outer(ramp).repeat_interleave(channels)
+        canvas = patches.new_zeros(channels, height + margin, row_px)
+        for top in range(0, len(patches), _BATCH_PATCHES):
+            rows = slice(top, top + _BATCH_PATCHES)
+            pixels = (corners[rows] + offsets).view(1, -1).expand(channels, -1)
+            values = (patches[rows] * window).view(-1, channels).T
+            canvas.view(channels, -1).scatter_add_(1, pixels, values)
         return canvas[None, :, side // 2 :, side // 2 :][..., :height, :width]
+
+
+@lru_cache(maxsize=32)
+def _build_basis(side: int, spacing: float, x_scale: float, y_scale: float) -> torch.Tensor:
+    """Returns what a pose's row, column, cosine and sine, and 1, add to the samples' (x, y)."""
+    offsets = spacing * (np.arange(side) - (side - 1) / 2)
+    x, y = (axis.ravel() for axis in np.meshgrid(offsets, offsets))
+    ones, zeros = np.ones_like(x), np.zeros_like(x)
+    terms = np.stack([(zeros, ones, x, -y), (ones, zeros, y, x)], axis=2) * (x_scale, y_scale)
+    return torch.from_numpy(np.vstack([terms.reshape(4, -1), np.full(2 * side**2, -0.5)])).float()
 
 
 def pick_values(field: torch.Tensor, centers: torch.Tensor) -> torch.Tensor:
@@ -148,15 +195,17 @@ def pick_values(field: torch.Tensor, centers: torch.Tensor) -> torch.Tensor:
     return field[rows, columns]
 
 
-def double_size(image: torch.Tensor) -> torch.Tensor:
-    """Doubles the height and width of an image, (N, C, H, W), and sharpens the result.
+def double_size(image: torch.Tensor, scale: float = 1) -> Texture:
+    """Doubles the height and width of an image, (1, 3, H, W), and sharpens the result.
 
     The bilinear samples of `Poses.cut` lose no detail if they are taken from the enlarged image.
+    `scale` then shrinks the result, for samples that are more than a pixel apart.
     """
     height, width = size_of(image)
     enlarged = resize(image, (2 * height, 2 * width))
-    blurred = box_blur(enlarged, 3)
-    return enlarged + (enlarged - blurred) / 2
+    for plane in enlarged[0].numpy():
+        plane[:] = cv2.addWeighted(plane, 1.5, cv2.blur(plane, (3, 3)), -0.5, 0)
+    return Texture.quantize(enlarged, scale)
 
 
 def find_principal_axes(patches: torch.Tensor, count: int) -> torch.Tensor:

@@ -18,9 +18,10 @@ import torch
 from torch import Tensor
 
 from vidstyle.concurrency import stop_if_abandoned
-from vidstyle.ops.resize import blur, shrink, size_of
+from vidstyle.ops.resize import blur, size_of
 from vidstyle.ops.sinkhorn import SinkhornTransport
-from vidstyle.synthesis.grid import PatchGrid, Poses, find_principal_axes, pick_values
+from vidstyle.synthesis.assignment import assign_patches
+from vidstyle.synthesis.grid import PatchGrid, Poses, Texture, find_principal_axes, pick_values
 from vidstyle.synthesis.scaled_style import ScaledStyle
 from vidstyle.types import FloatArray
 
@@ -45,10 +46,9 @@ class PatchSearch(NamedTuple):
 
     candidates: int = 4096
     """Number of style patches to choose from."""
-    overlap: int = 3
-    """Number of patches that cover a pixel, along each axis."""
-    iterations: int = 2
-    """Number of search passes. A second pass makes neighbouring patches coherent."""
+    overlaps: tuple[int, ...] = 2, 3
+    """For each pass, the number of patches that cover a pixel along each axis. A second pass makes
+    neighbouring patches coherent."""
 
 
 def match_patches(
@@ -76,7 +76,7 @@ def match_patches(
         style: the style from which patches are cut.
         style_weights: sampling weights for the style's patches, (1, 1, h, w) of any size.
         patch_size: the side of a patch at a style scale of 1, an even number of pixels.
-        search: the number of candidate patches, their overlap and the number of passes.
+        search: the number of candidate patches, and their overlap in each pass.
         seed: the seed of the random candidates and positions.
         device: the device that runs the search.
 
@@ -92,28 +92,30 @@ def match_patches(
         sources.angles[::2] += math.pi  # an orientation has no sign
     side = max(2 * round(style.scale * patch_size / 2), _MIN_PATCH_PX)
 
-    def cut_keys(poses: Poses, pixels: Tensor) -> Tensor:
-        """Cuts patches at `patch_size` samples a side, so that large patches cost no more."""
-        small = shrink(pixels, round(max(size_of(pixels)) * patch_size / side), "bilinear", 1)
-        return poses.cut(small, patch_size, side / patch_size)
+    key_scale = min(patch_size / side, 1)
 
-    candidates = cut_keys(sources, style.enlarged)
+    def cut_keys(poses: Poses, texture: Texture) -> Tensor:
+        """Cuts patches at `patch_size` samples a side, so that large patches cost no more."""
+        return poses.cut(texture, patch_size, side / patch_size)
+
+    candidates = cut_keys(sources, style.get_texture(key_scale))
     axes = find_principal_axes(candidates[:_SAMPLE_COUNT], _PCA_COMPONENTS)
     targets = (candidates @ axes).to(device)
     std = float(targets.var(dim=0).sum().sqrt()) + _MIN_STD
 
-    grid = PatchGrid(angles, mask, math.ceil(side / search.overlap), generator)
     steepness = 2 * max(side / patch_size, 1)  # wider seams would blur large patches
     ramp = torch.hann_window(side + 2, periodic=False)[1:-1] ** steepness
-    coverage = grid.paste(image.new_ones(len(grid.indices), side**2), ramp)
-    damping = pick_values(bonus_damping[0, 0], grid.poses.centers).to(device)
     matched = image
-    for _ in range(search.iterations):
+    for overlap in search.overlaps:
         stop_if_abandoned()
-        samples = cut_keys(Poses.draw(angles, mask, _SAMPLE_COUNT, generator), matched)
+        grid = PatchGrid(angles, mask, math.ceil(side / overlap), generator)
+        coverage = grid.paste(image.new_ones(1, side**2).expand(len(grid.indices), -1), ramp)
+        damping = pick_values(bonus_damping[0, 0], grid.poses.centers).to(device)
+        texture = Texture.quantize(matched, key_scale)
+        samples = cut_keys(Poses.draw(angles, mask, _SAMPLE_COUNT, generator), texture)
         transport = SinkhornTransport((samples @ axes).to(device), targets, _RELATIVE_SIGMA * std)
-        queries = cut_keys(grid.poses, matched) @ axes
-        best = transport.hard_assignment(queries.to(device), damping).cpu()
-        patches = sources.align(best, grid.poses).cut(style.enlarged, side)
+        queries = cut_keys(grid.poses, texture) @ axes
+        best = assign_patches(queries.to(device), targets, transport.potential, damping).cpu()
+        patches = sources.align(best, grid.poses).cut(style.get_texture(1), side)
         matched = torch.where(coverage > 0, grid.paste(patches, ramp) / coverage, image)
     return matched - _LOW_FREQUENCY_WEIGHT * blur(matched - image, _LOW_PASS_PX)

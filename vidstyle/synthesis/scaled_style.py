@@ -39,6 +39,7 @@ class ScaledStyle:
 
     Attributes:
         get_sampler: returns the style's `StrokeSampler`, given whether patches are rotated.
+        get_texture: returns the `double_size` of the style for a scale, to cut patches from.
         gamut: the range of the style's colours, without outliers.
         scale: the setting `style_scale`, with which patches grow like the strokes that they hold.
     """
@@ -46,6 +47,7 @@ class ScaledStyle:
     def __init__(self, image: Tensor, size: Size, settings: Settings) -> None:
         self.image = image
         self.get_sampler = cache(partial(StrokeSampler, image, size, settings.seed))
+        self.get_texture = cache(partial(double_size, image))
         self.scale = settings.style_scale
         self.gamut = Gamut(image)
 
@@ -53,11 +55,6 @@ class ScaledStyle:
     def angles(self) -> FloatArray:
         """The orientation of the style's strokes, (H, W) in radians, from `contour_angles`."""
         return contour_angles(to_array(self.image, np.float32))
-
-    @cached_property
-    def enlarged(self) -> Tensor:
-        """The style at twice its size, from which rotated patches are cut with little blur."""
-        return double_size(self.image)
 
 
 def scale_style(style: Tensor, size: Size, settings: Settings) -> Tensor:

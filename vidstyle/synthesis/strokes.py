@@ -15,8 +15,9 @@ from torch import Tensor
 
 from vidstyle.ops.contours import contour_angles, orientation_field
 from vidstyle.ops.convert import to_array, to_tensor
+from vidstyle.ops.filters import mean_channel
 from vidstyle.ops.resize import blur, fit_size, resize, size_of
-from vidstyle.synthesis.grid import PatchGrid, Poses, double_size
+from vidstyle.synthesis.grid import PatchGrid, Poses, Texture, double_size
 from vidstyle.types import FloatArray, Size
 
 _CELLS_PER_SIDE = 36
@@ -57,7 +58,7 @@ def measure_flatness(image: Tensor, detail_px: float) -> Tensor:
     Args:
         detail_px: the size, in pixels, of the detail, and of the window in which it is measured.
     """
-    luminance = image.mean(dim=1, keepdim=True)
+    luminance = mean_channel(image)
     variance = blur((luminance - blur(luminance, detail_px)).square(), detail_px).clamp_min(0)
     return 1 / (1 + variance / _BUSY_CONTRAST**2)
 
@@ -119,4 +120,6 @@ class StrokeSampler:
         """Returns the key of each patch, (N, D): a rotated thumbnail of the patch's centre."""
         spacing = self._cell_px / _KEY_SAMPLES_PER_CELL
         size = fit_size(poses.size, round(max(poses.size) / spacing), min_side=1)
-        return poses.cut(resize(image, size, "bilinear"), _KEY_SIDE_SAMPLES, spacing)
+        return poses.cut(
+            Texture.quantize(resize(image, size, "bilinear")), _KEY_SIDE_SAMPLES, spacing
+        )

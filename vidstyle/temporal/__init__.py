@@ -23,7 +23,7 @@ The steps of the methods:
 
 The data:
 
-- `state`: what is carried from frame to frame, above all `Stylization`.
+- `state`: what is carried from frame to frame, above all `Canvas`.
 - `context`: the settings and estimators with which a shot is stylized.
 - `style_schedule`: the style weights and style masks of each frame.
 

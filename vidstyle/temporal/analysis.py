@@ -11,28 +11,22 @@ import numpy as np
 
 from vidstyle.color.transfer import ShotColors
 from vidstyle.flow.estimators import FlowEstimator, farneback
-from vidstyle.flow.occlusion import SKIN_CHANNEL, SKIN_CONTRAST, has_content_changed
+from vidstyle.flow.flashes import estimate_both_ways
+from vidstyle.flow.occlusion import SKIN_CHANNEL, has_content_changed
 from vidstyle.nst.image_stylizer import ImageStylizer
-from vidstyle.ops.convert import to_array, to_tensor
-from vidstyle.ops.filters import gaussian_blur, high_pass
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.ops.style_blend import StyleBlend
 from vidstyle.ops.tiling import crop
-from vidstyle.ops.warp import invert_flow, sample
+from vidstyle.ops.warp import invert_flow
 from vidstyle.progress import timed
+from vidstyle.shots.descriptor import describe_image
 from vidstyle.shots.noise import Noise
 from vidstyle.shots.normalization import NormalizedFrame
 from vidstyle.shots.shot_state import Painting, ShotState
-from vidstyle.subjects.skin_hue import match_skin_hue
+from vidstyle.synthesis.analogy import create_guide
 from vidstyle.temporal.context import ShotContext
 from vidstyle.temporal.detail import Detail, detail_change_mask, extract_detail
 from vidstyle.types import FloatArray, Flow, Frame, ImageUint8, Size
-
-_FLASH_THRESHOLD = 0.02
-"""Mean absolute illumination change between two frames, in [0, 1], above which the flow is
-estimated again on high-pass filtered frames. Ordinary footage stays below 0.01."""
-_FLASH_SIGMA_PX = 4
-"""Sigma of the Gaussian that separates illumination from texture, in working-resolution pixels."""
 
 
 class FrameContent(NamedTuple):
@@ -41,9 +35,9 @@ class FrameContent(NamedTuple):
     All arrays cover only the active area, the part of the frame between the letterbox bars.
     """
 
-    image: FloatArray
-    """The frame at the working resolution, (h, w, 3) in [0, 1]. The flow is estimated on this
-    image, since colour transfer can hide edges and amplify noise."""
+    image: ImageUint8
+    """The frame at the working resolution, (h, w, 3). The flow is estimated on this image,
+    since colour transfer can hide edges and amplify noise."""
     descriptor: FloatArray
     """The content descriptor by which frames are compared, (h, w, C): the colour-transferred RGB
     image, the hue of skin and, with masks or several styles, the weight of each style."""
@@ -55,8 +49,8 @@ class FrameContent(NamedTuple):
 
     @property
     def guide(self) -> FloatArray:
-        """`image` and the weights of the styles, (h, w, C − 1), by which paint is looked up."""
-        return np.dstack([self.image, self.descriptor[..., SKIN_CHANNEL + 1 :]])
+        """`image` and the weights of the styles, as the guide by which an `Analogy` finds paint."""
+        return create_guide(self.image, self.descriptor[..., SKIN_CHANNEL + 1 :])
 
 
 class FrameAnalysis(NamedTuple):
@@ -74,8 +68,8 @@ class FrameAnalysis(NamedTuple):
     blend: StyleBlend
     """The frame's style weights, and any style masks at the working resolution."""
     given_keyframe: FloatArray | None
-    """A finished stylization of this frame, (H, W, 3) roughly in [0, 1], painted by the user or
-    computed elsewhere. None for a frame that has to be stylized."""
+    """A finished stylization of this frame, (H, W, 3), painted by the user or computed
+    elsewhere. None for a frame that has to be stylized."""
     content: FrameContent
     """The frame's unstylized content, for flow estimation and for comparisons between frames."""
     has_changed: bool
@@ -123,7 +117,7 @@ def create_describer(
         previous: the content of the frame before that frame. None at the start of a shot.
     """
     size = size_of(shot.reference.image)
-    zero_flow = np.zeros((*size, 2), np.float32)
+    still = np.zeros((*size, 2), np.float32)
     stylizer = context.create_stylizer(shot.reference.image)
 
     def describe(window: list[NormalizedFrame], blend: StyleBlend) -> Described:
@@ -147,16 +141,8 @@ def create_describer(
         if previous and may_repeat and (frame.is_black or not _differ(content, previous)):
             # Later frames are compared with the last changed frame, so slow motion adds up.
             content = previous
-        analysis = FrameAnalysis(
-            frame,
-            shot,
-            stylizer,
-            blend,
-            painted,
-            content,
-            content is not previous,
-            zero_flow,
-        )
+        has_changed = content is not previous
+        analysis = FrameAnalysis(frame, shot, stylizer, blend, painted, content, has_changed, still)
         described = analysis, previous
         previous = content
         return described
@@ -166,28 +152,12 @@ def create_describer(
 
 @timed("colour transfer")
 def _describe(
-    large: ImageUint8,
-    image: FloatArray,
-    blend: StyleBlend,
-    colors: ShotColors,
-    noise: Noise,
+    large: ImageUint8, image: ImageUint8, blend: StyleBlend, colors: ShotColors, noise: Noise
 ) -> FrameContent:
-    """Computes the content descriptor and the detail of a frame.
-
-    Args:
-        large: the frame at the render size, (H, W, 3).
-        image: the frame at the working resolution, (h, w, 3) in [0, 1].
-    """
-    tensor = to_tensor(image)
-    # The detector's masks stay out of the descriptor, where their flicker would count as change.
-    transferred = colors.apply(tensor, blend, use_palette=False)
-    channels = [transferred, SKIN_CONTRAST * to_tensor(match_skin_hue(image))]
-    if blend.masks is not None or len(blend.weights) > 1:
-        channels.append(blend.weight_maps(tensor).transpose(0, 1))
-    descriptor = np.dstack([to_array(group, np.float32) for group in channels])
+    """Computes the content of a frame, from the frame at the render and the working size."""
     gain = colors.contrast_gain
     detail = extract_detail(large, gain, size_of(image))
-    return FrameContent(image, descriptor, detail, noise.amplify(gain))
+    return FrameContent(image, describe_image(image, blend, colors), detail, noise.amplify(gain))
 
 
 def add_flow(estimator: FlowEstimator, exact_forward: bool, pair: Described) -> FrameAnalysis:
@@ -211,16 +181,13 @@ def add_flow(estimator: FlowEstimator, exact_forward: bool, pair: Described) -> 
 
 
 def estimate_flows(
-    estimator: FlowEstimator, frame: FrameAnalysis, other_index: int, other_image: FloatArray
+    estimator: FlowEstimator, frame: FrameAnalysis, other_index: int, other_image: ImageUint8
 ) -> Iterator[Flow]:
     """Yields the flow from a frame into an earlier frame, and then back, each (h, w, 2) in pixels.
-
-    If the light differs, as after a flash, the flows are estimated on high-pass filtered frames.
 
     Args:
         other_index, other_image: the `Frame.index` and the `FrameContent.image` of the other frame.
     """
-    indices = frame.source.index, other_index
 
     @timed("optical flow")
     def estimate(current: Frame, reference: Frame) -> Flow:
@@ -228,29 +195,13 @@ def estimate_flows(
             return farneback(current.rgb, reference.rgb)
         return estimator.estimate(current, reference)
 
-    images = frame.content.image, other_image
-    later, earlier = map(_to_frame, indices, images)
-    backward = estimate(later, earlier)
-    illumination = gaussian_blur(images[0] - sample(other_image, backward), _FLASH_SIGMA_PX)
-    if np.abs(illumination).mean() > _FLASH_THRESHOLD:
-        textures = (high_pass(image, _FLASH_SIGMA_PX, offset=0.5) for image in images)
-        later, earlier = map(_to_frame, indices, textures)
-        backward = estimate(later, earlier)
-    yield backward
-    yield estimate(earlier, later)
+    later = Frame(frame.source.index, Fraction(0), frame.content.image)
+    return estimate_both_ways(estimate, later, Frame(other_index, Fraction(0), other_image))
 
 
 def _differ(content: FrameContent, other: FrameContent) -> bool:
     """Returns whether the descriptors or the detail of two frames differ by more than noise."""
     if has_content_changed(content.descriptor, other.descriptor):
         return True
-    return bool(
-        detail_change_mask(
-            content.detail, other.detail, size_of(content.image), content.noise.fine
-        ).any()
-    )
-
-
-def _to_frame(index: int, image: FloatArray) -> Frame:
-    """Wraps an image, (h, w, 3) in [0, 1], in the 8-bit `Frame` that a flow estimator takes."""
-    return Frame(index, Fraction(0), (255 * image.clip(0, 1)).round().astype(np.uint8))
+    size = size_of(content.image)
+    return bool(detail_change_mask(content.detail, other.detail, size, content.noise.fine).any())

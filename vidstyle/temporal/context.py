@@ -12,7 +12,10 @@ from vidstyle.progress import StepCallback
 from vidstyle.shots.shot_state import Painting
 from vidstyle.synthesis.analogy import Analogy
 from vidstyle.temporal.style_schedule import StyleSchedule
-from vidstyle.types import FloatArray, ImageArray, PeopleDetector
+from vidstyle.types import FloatArray, ImageArray, ImageUint8, Mask, People
+
+PeopleSearch = Callable[[ImageUint8, bool], People[Mask]]
+"""`find_people` with a job's detector, given an image, (h, w, 3), and `is_coarse`."""
 
 
 @dataclass(frozen=True)
@@ -20,8 +23,7 @@ class ShotContext:
     """All that `driver.stylize_shot` needs besides the frames. `Engine` builds the context."""
 
     settings: Settings
-    people_detector: PeopleDetector
-    """The method by which `find_people` finds people in this job."""
+    find_people: PeopleSearch
     create_stylizer: Callable[[FloatArray], ImageStylizer]
     """Fits an image optimiser's colour transfer to a reference frame, (h, w, 3) in [0, 1]."""
     get_analogy: Callable[[Painting], Analogy]

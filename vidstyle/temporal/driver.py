@@ -28,10 +28,12 @@ from vidstyle.shots.shot_state import ShotState, analyze_shot
 from vidstyle.subjects.captions import SEARCH_INTERVAL_FRAMES
 from vidstyle.temporal import propagation, ruder
 from vidstyle.temporal.analysis import FrameAnalysis, FrameContent, add_flow, create_describer
+from vidstyle.temporal.canvas import Canvas
 from vidstyle.temporal.context import ShotContext
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
 from vidstyle.temporal.intervals import Interval, split_into_intervals
-from vidstyle.temporal.state import Keyframe, PastFrame, PropagationState, Stylization
+from vidstyle.temporal.rendering import render
+from vidstyle.temporal.state import Keyframe, PastFrame, PropagationState
 from vidstyle.types import FloatArray, Frame, ImageArray
 
 _RENDERED_AHEAD_FRAMES = 2
@@ -148,7 +150,7 @@ def stylize_shot(
         intervals = split_into_intervals(started, context, first_length, read_end)
 
         # 4. Stylize each interval: first its keyframe, then all frames.
-        optimizer = FrameOptimizer(context, lru_cache(1)(Stylization.oversample))
+        optimizer = FrameOptimizer(context, lru_cache(1)(Canvas.oversample))
         state = checkpoint.state if checkpoint else None
         with closing(_add_keyframes(intervals, checkpoint, optimizer)) as planned:
             yield from _render_intervals(planned, state, optimizer)
@@ -346,6 +348,6 @@ def _stylize_interval(
 def _render(unrendered: _Unrendered) -> StylizedFrame:
     """Returns the output frame, with letterbox and display gain. A keyframe has a checkpoint."""
     frame, state, is_keyframe = unrendered
-    image = frame.source.restore(state.previous.render(frame.content))
+    image = frame.source.restore(render(state.previous, frame.content))
     checkpoint = Checkpoint(frame.shot, frame.content, state) if is_keyframe else None
     return StylizedFrame(frame.source.original, image, checkpoint)

@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import cv2
 import numpy as np
 
 from vidstyle.progress import timed
 from vidstyle.synthesis.analogy import Analogy
 from vidstyle.temporal.analysis import FrameAnalysis
+from vidstyle.temporal.canvas import Canvas, Map
 from vidstyle.temporal.context import ShotContext
-from vidstyle.temporal.sharpness import measure_variance
-from vidstyle.temporal.state import Stylization
 from vidstyle.types import AnyArray, Mask
 
 _WARPED_WEIGHT = 0.4
@@ -21,11 +19,11 @@ a temporal loss, since patches that are matched anew in each frame would flicker
 @timed("optimisation")
 def copy_paint(
     frame: FrameAnalysis,
-    warped: Stylization,
+    warped: Canvas,
     new: Mask,
     context: ShotContext,
     warp_confidence: Mask | None = None,
-) -> tuple[Stylization, Mask]:
+) -> tuple[Canvas, Mask]:
     """Fills the new pixels of a warped stylization from the shot's paintings, if it has any.
 
     The latest painting comes first, and the painting before fills in the rest.
@@ -61,18 +59,11 @@ def copy_paint(
 
 
 def _paint(
-    frame: FrameAnalysis, warped: Stylization, mask: Mask, analogy: Analogy
-) -> tuple[Stylization, Mask]:
+    frame: FrameAnalysis, warped: Canvas, mask: Mask, analogy: Analogy
+) -> tuple[Canvas, Mask]:
     """Returns the results of `Analogy.paint`, with the image as a stylization like `warped`."""
-    content, dtype = frame.content, warped.image.dtype
     paint, confidence, brushwork = analogy.paint(
-        frame.source.image, content.guide, mask, frame.is_camera_static
+        frame.source.image, frame.content.guide, mask, frame.is_camera_static
     )
-    paint = paint.clip(0)  # a painting in dim light can exceed white
-    image = cv2.convertScaleAbs(paint, alpha=255) if dtype == np.uint8 else 255 * paint
-    variance = measure_variance(image, np.zeros_like(mask))
-    detail = content.detail.astype(dtype)
-    painted = Stylization(
-        image, detail, content.descriptor, variance, warped.people, brushwork, 0 * mask
-    )
-    return painted, confidence
+    painted = Canvas.create(paint.clip(0), frame, warped.people, warped.pixels.dtype)
+    return painted.with_maps({Map.BRUSHWORK: brushwork}), confidence

@@ -13,9 +13,10 @@ from vidstyle.flow.occlusion import clean_mask, extract_skin_hue
 from vidstyle.ops.filters import close_mask, grow_mask, ramp, shrink_mask
 from vidstyle.ops.resize import resize, shrink, size_of
 from vidstyle.progress import timed
-from vidstyle.subjects.people import find_people, spread_hair
+from vidstyle.subjects.people import spread_hair
 from vidstyle.temporal.analysis import FrameContent
-from vidstyle.types import Mask, People, PeopleDetector
+from vidstyle.temporal.context import PeopleSearch
+from vidstyle.types import Mask, People, to_float
 
 _MAX_DOUBTFUL_FRACTION = 0.003
 """Fraction of a frame in which the warped mask and the hue may disagree without a detection."""
@@ -50,8 +51,8 @@ class NewPeopleFinder:
         expected: the people of the keyframe that ends the interval.
     """
 
-    def __init__(self, detector: PeopleDetector, expected: People[Mask]) -> None:
-        self._detector = detector
+    def __init__(self, search: PeopleSearch, expected: People[Mask]) -> None:
+        self._search = search
         self._expects_hair = bool(clean_mask(expected.hair).any())
         self._max_doubt = _MAX_DOUBTFUL_FRACTION
 
@@ -62,7 +63,7 @@ class NewPeopleFinder:
         """Finds the people in a frame's new pixels.
 
         Args:
-            warped: the `Stylization.people` of the frame's warm start.
+            warped: the `Canvas.people` of the frame's warm start.
             new: the pixels that get new strokes, (h, w) in [0, 1].
 
         Returns:
@@ -89,7 +90,7 @@ class NewPeopleFinder:
             skin = np.minimum(estimate, 1 - hair)
             return People(np.minimum(warped.faces, skin), skin, hair), np.zeros_like(new)
 
-        detected = find_people(content.image, self._detector, is_coarse=True)
+        detected = self._search(content.image, True)
         # A coarse mask spills over limbs, and so needs the support of one of the other estimates.
         confirmed = detected.skin * np.maximum(hue, interior)
         skin = np.maximum.reduce([detected.faces, confirmed, limbs, agreed])
@@ -132,6 +133,6 @@ def _follow_hair(content: FrameContent, hair: Mask, trust: Mask | None = None) -
     if not hair.any():
         return hair
     weights = None if trust is None else trust.clip(_MIN_TRUST)
-    spread = spread_hair(hair, content.image, weights)
+    spread = spread_hair(hair, to_float(content.image), weights)
     matching = (3 * spread - 1).clip(0, 1)  # a soft threshold at one half
     return np.maximum(shrink_mask(hair, _OUTLINE_PX), matching)

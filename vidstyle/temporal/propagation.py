@@ -17,7 +17,7 @@ usually `--keyframe-interval` frames. For each interval:
    style and temporal losses, for `--frame-iterations` steps (none in the `draft` preset). Resting
    pixels stay as they are. With `--keyframe-interval 1`, resting pixels are optimised too, for
    `--keyframe-iterations` steps, and the previous frame has two thirds of the weight in the blend.
-5. For the output, `Stylization.render` adds what has changed in the content since the strokes were
+5. For the output, `temporal.rendering` adds what has changed in the content since the strokes were
    made, such as lighting, and restores the contrast of the strokes. These corrections are not
    carried to the next frame.
 
@@ -48,15 +48,17 @@ from vidstyle.config.settings import Settings
 from vidstyle.flow.occlusion import clean_mask
 from vidstyle.nst.inputs import TemporalTarget, WarmStart
 from vidstyle.nst.schedule import plan_keyframe
-from vidstyle.ops.filters import blend_images, max_channel
+from vidstyle.ops.filters import max_channel
 from vidstyle.temporal.analysis import FrameAnalysis
-from vidstyle.temporal.frame_optimizer import FrameOptimizer
+from vidstyle.temporal.canvas import Canvas, Map
+from vidstyle.temporal.frame_optimizer import ContentImage, FrameOptimizer
 from vidstyle.temporal.intervals import Interval
 from vidstyle.temporal.keyframes import advance_keyframe, find_untracked_pixels, warp_keyframes
 from vidstyle.temporal.new_paint import copy_paint
 from vidstyle.temporal.new_people import NewPeopleFinder, find_missed_hair
-from vidstyle.temporal.restart import choose_restart, find_traces, surround_mask
-from vidstyle.temporal.state import Keyframe, PropagationState, Stylization
+from vidstyle.temporal.rendering import mark_changed_detail, relight, render
+from vidstyle.temporal.restart import choose_restart, find_traces
+from vidstyle.temporal.state import Keyframe, PropagationState
 from vidstyle.temporal.warm_start import (
     Reference,
     blend_references,
@@ -64,7 +66,7 @@ from vidstyle.temporal.warm_start import (
     measure_support,
     warp_reference,
 )
-from vidstyle.types import Mask, People
+from vidstyle.types import AnyArray, Mask, People
 
 _Scope = Literal["new pixels", "moving pixels", "all pixels"]
 """The pixels of a frame that are optimised. "moving pixels" includes the new pixels."""
@@ -91,7 +93,7 @@ would restore the old strokes, whose sharpening would then add up from keyframe 
 
 def stylize_interval(
     interval: Interval, state: PropagationState | None, end: Keyframe, optimizer: FrameOptimizer
-) -> Iterator[Stylization]:
+) -> Iterator[Canvas]:
     """Yields the stylization of each frame of `interval.changed`, given the interval's keyframe.
 
     A keyframe that does not stem from the keyframe before is shown unblended: a painting, the start
@@ -108,32 +110,32 @@ def stylize_interval(
     if is_independent:
         scope: _Scope = "new pixels"
         weight = _GIVEN_KEYFRAME_DOMINANCE * settings.temporal_weight
-        start = Keyframe.without_history(previous) if previous else None
+        start = Keyframe.from_canvas(previous) if previous else None
     elif settings.video_mode.name == "all pixels":
         scope, weight = "all pixels", _ALL_PIXELS_KEYFRAME_WEIGHT
     else:
         scope, weight = "moving pixels", _KEYFRAME_WEIGHT
 
-    people_finder = NewPeopleFinder(optimizer.context.people_detector, end.stylization.people)
+    people_finder = NewPeopleFinder(optimizer.context.find_people, end.canvas.people)
     references = warp_keyframes(frames, start, end, weight, optimizer.oversample_keyframe)
     with closing(references):
         for frame, keyframes in islice(references, len(frames) - is_independent):
             previous = stylize_frame(frame, previous, keyframes, optimizer, people_finder, scope)
             if frame is frames[-1]:  # repeated frames may follow, and would keep a faint trace
-                previous = previous.blend(end.stylization, end.traces)
+                previous = previous.blend(end.canvas, end.traces)
             yield previous
     if is_independent:
-        yield end.stylization
+        yield end.canvas
 
 
 def stylize_frame(
     frame: FrameAnalysis,
-    previous: Stylization | None,
+    previous: Canvas | None,
     keyframes: Sequence[Reference],
     optimizer: FrameOptimizer,
     people_finder: NewPeopleFinder,
     scope: _Scope,
-) -> Stylization:
+) -> Canvas:
     """Stylizes a frame: warps the previous frame, initialises the new pixels, and optimises.
 
     Args:
@@ -141,41 +143,60 @@ def stylize_frame(
         keyframes: the keyframes, already warped to `frame` and weighted by `warp_keyframes`.
         scope: the pixels to optimise. In a shot with paintings, only new pixels are optimised.
     """
-    # 1. Warp the previous frame, and blend it with the keyframes by warp confidence.
-    references, settings = [*keyframes], optimizer.context.settings
+    # 1. Warp the previous frame along the flow, and blend it with the keyframes.
+    references = [*keyframes]
     if previous is not None:
-        references.append(_warp_previous(frame, previous, settings))
-    warped, confidence = blend_references(references)
+        references.append(_warp_previous(frame, previous, optimizer.context.settings))
+    canvas, confidence = blend_references(references)
 
-    # 2. Initialise what no reference shows: disocclusions, and changed detail such as text.
-    new = find_new_pixels(frame, warped, confidence)
-    region = clean_mask(new)  # isolated pixels are not worth new strokes
-    warped, new = copy_paint(frame, warped, np.minimum(new, region), optimizer.context, confidence)
-    initial, content = warped, None
-    if new.any():
-        people, missed = people_finder.find(frame.content, warped.people, new)
-        if settings.keeps_subjects and not frame.shot.paintings:
-            new, region = np.maximum(new, missed), np.maximum(region, missed)
-        start = WarmStart(warped.image, update=new, reinitialize=np.ceil(region))
-        kept = warped.people.transform(lambda mask: (1 - new) * mask)
-        content = optimizer.build_content(frame, People(*map(np.maximum, people, kept)))
-        initial = warped.blend(optimizer.initialize_new_pixels(frame, start, people, content), new)
+    # 2. Give new strokes to what no reference shows. The result is the warm start.
+    canvas = mark_changed_detail(canvas, frame.content)
+    canvas, start, content = _fill_new_pixels(frame, canvas, confidence, optimizer, people_finder)
 
-    # 3. Optimise. The temporal loss ties the frame to the warped blend wherever the warp is valid.
-    update = new
+    # 3. Optimise what is new or has moved, under the content, style and temporal losses.
     if scope != "new pixels" and not frame.shot.paintings:
-        update = np.maximum(new, _select_warped_pixels(keyframes, references, scope))
-    target = TemporalTarget(warped.image, weights=confidence * (1 - new))
-    start = WarmStart(initial.image, update, reinitialize=new, targets=[target])
-    return optimizer.optimize_frame(frame, initial, start, content)
+        warped = _select_warped_pixels(keyframes, references, scope)
+        start = start._replace(update=np.maximum(start.update, warped))
+    return optimizer.optimize_frame(frame, canvas, start, content)
 
 
-def _warp_previous(frame: FrameAnalysis, previous: Stylization, settings: Settings) -> Reference:
+def _warp_previous(frame: FrameAnalysis, previous: Canvas, settings: Settings) -> Reference:
     """Warps the previous stylized frame to `frame`, with the blend weight `temporal_weight`."""
-    is_small = len(previous.image) <= _MAX_LANCZOS_SCALE * len(frame.backward_flow)
+    is_small = len(previous.pixels) <= _MAX_LANCZOS_SCALE * len(frame.backward_flow)
     pixels = None if is_small else previous.oversample()
-    reference = warp_reference(frame, previous, frame.backward_flow, oversampled=pixels)
+    reference = warp_reference(frame, previous, frame.backward_flow, pixels)
     return reference._replace(weight=settings.temporal_weight)
+
+
+def _fill_new_pixels(
+    frame: FrameAnalysis,
+    canvas: Canvas,
+    confidence: Mask,
+    optimizer: FrameOptimizer,
+    people_finder: NewPeopleFinder,
+) -> tuple[Canvas, WarmStart[AnyArray], ContentImage | None]:
+    """Initialises the disocclusions and the changed detail of a warped canvas.
+
+    Returns:
+        The filled canvas; its warm start at the working resolution, which updates the new pixels
+        and ties the others to the warped canvas; and the content image, if one was needed.
+    """
+    new = find_new_pixels(canvas, confidence)
+    region = clean_mask(new)  # isolated pixels are not worth new strokes
+    canvas, new = copy_paint(frame, canvas, np.minimum(new, region), optimizer.context, confidence)
+    image = warped = canvas.to_working_image()
+    content = None
+    if new.any():
+        people, missed = people_finder.find(frame.content, canvas.people, new)
+        if optimizer.context.settings.keeps_subjects and not frame.shot.paintings:
+            new, region = np.maximum(new, missed), np.maximum(region, missed)
+        kept = canvas.people.transform(lambda mask: (1 - new) * mask)
+        content = optimizer.build_content(frame, People(*map(np.maximum, people, kept)))
+        start = WarmStart(warped, update=new, reinitialize=np.ceil(region))
+        canvas = optimizer.initialize_new_pixels(frame, canvas, start, people, content)
+        image = canvas.to_working_image()
+    target = TemporalTarget(warped, weights=confidence * (1 - new))
+    return canvas, WarmStart(image, update=new, reinitialize=new, targets=[target]), content
 
 
 def _select_warped_pixels(
@@ -205,18 +226,18 @@ def stylize_keyframe(interval: Interval, start: Keyframe, optimizer: FrameOptimi
     are left out, and marked in `Keyframe.validity`.
     """
     # 1. Warp the previous keyframe to this frame, and find what the warp does not show.
-    advanced, flow = advance_keyframe(start, interval.changed)
-    warped, confidence = advanced.stylization, advanced.validity
+    warped, confidence, flow, _ = advance_keyframe(start, interval.changed)
     frame = interval.changed[-1]
-    new = find_new_pixels(frame, warped, confidence)
+    warped = mark_changed_detail(warped, frame.content)
+    new = find_new_pixels(warped, confidence)
     keeps_traces = frame.shot.paintings or frame.source.noise_gain >= _MAX_TRACE_NOISE_GAIN
     traces = np.zeros_like(new) if keeps_traces else find_traces(warped, frame.content)
     if not frame.is_camera_static:
-        warped = warped.relight(frame.content, 1 - new)
+        warped = relight(warped, frame.content, 1 - new)
 
     # 2. Choose the pixels that restart from the content image.
     people = optimizer.find_people(frame)
-    renewed, surround = people, advanced.surround
+    renewed, surround = people, warped.maps[Map.SURROUND]
     if frame.shot.paintings or not optimizer.context.settings.keeps_subjects:
         surround = np.zeros_like(new)  # people keep their strokes, like the scenery
         renewed = People(surround, surround, surround)
@@ -225,19 +246,14 @@ def stylize_keyframe(interval: Interval, start: Keyframe, optimizer: FrameOptimi
     untracked = find_untracked_pixels(interval.frames)
     interval_fraction = len(interval.frames) / optimizer.context.settings.video_mode.interval_frames
     restart = choose_restart(new, flow, untracked, renewed, surround, interval_fraction)
+    warped = warped.with_maps({Map.SURROUND: surround})
     warped, region = copy_paint(frame, warped, restart.region, optimizer.context)
 
     # 3. Optimise those pixels. The temporal loss pulls them towards strokes that are still valid.
-    image = warped.render(frame.content)
+    image = render(warped, frame.content)
     weight = _MAX_RESTART_TEMPORAL_WEIGHT / max(optimizer.context.settings.temporal_weight, 1)
     target = TemporalTarget(image, weight * confidence * (1 - restart.outdated))
     mask = np.ceil(region)
     warm_start = WarmStart(image, update=mask, reinitialize=mask, targets=[target])
     optimized = optimizer.optimize(frame, warped, warm_start, plan_keyframe, people)
-    return Keyframe(
-        warped.blend(optimized, region),
-        log_magnification=advanced.log_magnification * (1 - restart.region),
-        validity=1 - restart.deferred,
-        surround=blend_images(surround, surround_mask(people), region),
-        traces=traces * region,
-    )
+    return Keyframe(warped.blend(optimized, region), 1 - restart.deferred, traces * region)

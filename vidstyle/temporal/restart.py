@@ -10,10 +10,10 @@ import numpy as np
 from vidstyle.flow.camera import fill_outlines
 from vidstyle.flow.occlusion import clean_mask
 from vidstyle.ops.filters import gaussian_blur, grow_mask, max_channel
-from vidstyle.ops.resize import resize, size_of
+from vidstyle.ops.resize import pool, size_of
 from vidstyle.subjects.saliency import PEOPLE_MARGIN_PX
 from vidstyle.temporal.analysis import FrameContent
-from vidstyle.temporal.state import Stylization
+from vidstyle.temporal.canvas import Canvas
 from vidstyle.types import AnyArray, FloatArray, Flow, Mask, People, Size
 
 _SURROUND_PX = 10
@@ -22,8 +22,8 @@ into the mask, in working-resolution pixels."""
 _GROWTH_PX = 4
 """Distance by which `clean_mask` grows a mask, in working-resolution pixels. The surround keeps
 this distance from what must not restart."""
-_MIN_EDGE_SLOPE = 0.015
-"""Gradient, in RGB units per working-resolution pixel, from which an edge leaves a trace."""
+_MIN_EDGE_SLOPE = 3.825
+"""Gradient, in grey levels per working-resolution pixel, from which an edge leaves a trace."""
 _MIN_LOST_GREY_LEVELS = 0.5
 """Smallest loss of detail where an edge has vanished, in 8-bit grey levels of `Detail`."""
 _FLOW_ERROR_PX = 2
@@ -52,7 +52,7 @@ def surround_mask(people: People[Mask]) -> Mask:
     return grow_mask(people.skin_and_hair, _SURROUND_PX) * (1 - heads)
 
 
-def find_traces(warped: Stylization, content: FrameContent) -> Mask:
+def find_traces(warped: Canvas, content: FrameContent) -> Mask:
     """Returns the surroundings of the edges that have faded or left, (h, w) in [0, 1].
 
     The outline and the halo of an edge lie on ground that has not changed, and so would stay.
@@ -87,7 +87,7 @@ def choose_restart(
         flow: the flow into the previous keyframe, (h, w, 2) in pixels, exactly 0 at resting pixels.
         untracked: the pixels that the flow cannot follow through the last few frames.
         people: the keyframe's people.
-        surround: the previous keyframe's `Keyframe.surround`, warped to this keyframe, and the
+        surround: the previous keyframe's `Map.SURROUND`, warped to this keyframe, and the
             result of `find_traces`.
         interval_fraction: the frames since the previous keyframe, over the keyframe interval.
     """
@@ -113,7 +113,7 @@ def choose_restart(
 
 
 def _measure_slope(descriptor: FloatArray) -> FloatArray:
-    """Returns the steepest gradient of a descriptor's colours, (h, w), in RGB units per pixel."""
+    """Returns the steepest gradient of a descriptor's colours, (h, w), in grey levels a pixel."""
     colors = gaussian_blur(np.ascontiguousarray(descriptor[..., :3]), 1)
     dx, dy = (cv2.Sobel(colors, -1, *axis, scale=1 / 8) for axis in ((1, 0), (0, 1)))
     return np.sqrt(max_channel(np.square(dx) + np.square(dy)))
@@ -121,5 +121,5 @@ def _measure_slope(descriptor: FloatArray) -> FloatArray:
 
 def _measure_detail(detail: AnyArray, size: Size) -> FloatArray:
     """Returns the local magnitude of a `Detail`, at the working resolution `size`."""
-    magnitude = resize(np.abs(detail.astype(np.float32) - 128), size, "area")
+    magnitude = pool(np.abs(detail.astype(np.float32) - 128), size)
     return gaussian_blur(magnitude, _FLOW_ERROR_PX)

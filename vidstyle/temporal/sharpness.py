@@ -13,14 +13,14 @@ from __future__ import annotations
 import cv2
 import numpy as np
 
-from vidstyle.ops.filters import add_saturated, high_pass
-from vidstyle.ops.resize import resize, size_of
+from vidstyle.ops.filters import add_luminance, gaussian_blur
+from vidstyle.ops.resize import pool, resize, size_of
 from vidstyle.types import AnyArray, FloatArray, Mask
 
 _BAND_PX = 3, 3
 """Size of the binomial filter that separates the fine band, in output pixels."""
-_COARSE_SIGMA_PX = 2.5
-"""Sigma of the Gaussian that separates the coarse band from shading, in output pixels."""
+_COARSE_SIGMA_PX = 1.15
+"""Sigma of the Gaussian that separates the coarse band from shading, in pairs of output pixels."""
 _WINDOW_PX = 9, 9
 """Size of the window over which the recorded and the current variance are averaged before they are
 compared, in working-resolution pixels."""
@@ -32,16 +32,16 @@ squared 8-bit grey levels. The offset keeps rounding errors in flat regions from
 
 
 def measure_variance(image: AnyArray, skin: Mask) -> FloatArray:
-    """Returns the local variance of the fine and coarse bands, (h, w, 2) in squared grey levels.
+    """Returns the local variance of the fine and coarse bands, (2, h, w) in squared grey levels.
 
     Args:
-        image: an RGB image, (H, W, 3) in [0, 255].
+        image: an RGB image, (H, W, 3).
         skin: a mask, (h, w) in [0, 1], outside which the coarse band's variance is 0.
     """
-    variance = np.zeros((*size_of(skin), 2), np.float32)
+    variance = np.zeros((2, *skin.shape), np.float32)
     for index, band in enumerate(_extract_bands(image, bool(skin.any()))):
-        variance[..., index] = resize(np.square(band), size_of(skin), "area")
-    variance[..., 1] *= skin
+        variance[index] = pool(np.square(band), size_of(skin))
+    variance[1] *= skin
     return variance
 
 
@@ -51,21 +51,24 @@ def restore_variance(image: AnyArray, target: FloatArray) -> AnyArray:
     The amplitude is never reduced, and is raised by at most `_MAX_GAIN`.
 
     Args:
-        image: an RGB image, (H, W, 3) in [0, 255]. The result has this shape and dtype.
-        target: the variances to reach, (h, w, 2), from `measure_variance`.
+        image: an RGB image, (H, W, 3). The result has this shape and dtype.
+        target: the variances to reach, (2, h, w), from `measure_variance`.
     """
-    bands = _extract_bands(image, bool(target[..., 1].any()))
-    for band, recorded, flat in zip(bands, cv2.split(target), _FLAT_VARIANCES, strict=False):
-        current = resize(np.square(band), size_of(target), "area")
+    bands = _extract_bands(image, bool(target[1].any()))
+    for band, recorded, flat in zip(bands, target, _FLAT_VARIANCES, strict=False):
+        current = pool(np.square(band), size_of(recorded))
         before, after = (cv2.blur(variance, _WINDOW_PX) + flat for variance in (recorded, current))
         gain = np.sqrt(before / after).clip(1, _MAX_GAIN)
         band *= resize(gain - 1, size_of(image), "bilinear")
-    return add_saturated(image, cv2.merge([sum(bands[1:], bands[0])] * 3), image.dtype)
+    return add_luminance(image, sum(bands[1:], bands[0]))
 
 
-def _extract_bands(image: AnyArray, needs_coarse: bool) -> list[FloatArray]:
+def _extract_bands(image: AnyArray, needs_coarse: bool) -> list[AnyArray]:
     """Returns the fine band of an RGB image's luma, and the coarse band if needed, each (H, W)."""
     luma = cv2.cvtColor(image, cv2.COLOR_RGB2GRAY).astype(np.float32)
-    blurred: AnyArray = cv2.GaussianBlur(luma, _BAND_PX, 0)
-    fine = luma - blurred
-    return [fine, high_pass(blurred, _COARSE_SIGMA_PX)] if needs_coarse else [fine]
+    blurred = cv2.GaussianBlur(luma, _BAND_PX, 0)
+    bands: list[AnyArray] = [luma - blurred]
+    if needs_coarse:  # the shading is smooth enough to be found at half the size
+        half = gaussian_blur(cv2.resize(blurred, None, fx=0.5, fy=0.5), _COARSE_SIGMA_PX)
+        bands.append(blurred - resize(half, size_of(luma), "bilinear"))
+    return bands

@@ -13,12 +13,11 @@ import cv2
 import numpy as np
 
 from vidstyle.flow.occlusion import disocclusion_mask, select_flow, warp_confidence
-from vidstyle.ops.resize import resize, size_of
-from vidstyle.ops.warp import sample, sample_padded, warp_array, warp_oversampled
+from vidstyle.ops.warp import sample
 from vidstyle.progress import timed
 from vidstyle.temporal.analysis import FrameAnalysis
-from vidstyle.temporal.state import Stylization
-from vidstyle.types import AnyArray, Flow, Mask, to_float
+from vidstyle.temporal.canvas import Canvas, Map
+from vidstyle.types import AnyArray, Flow, Mask
 
 _CONFIDENCE_EXPONENT = 4
 """Power to which the warp confidence is raised to weight a reference in the blend. A lower exponent
@@ -28,7 +27,7 @@ causes ghosting, and a higher exponent switches between references abruptly."""
 class Reference(NamedTuple):
     """A stylized frame that has been warped to the current frame, with the warp's reliability."""
 
-    warped: Stylization
+    warped: Canvas
     """The stylized frame and the content that it depicts, aligned with the current frame."""
     confidence: Mask
     """Warp confidence, (h, w) in [0, 1]: how well the warped content matches the current frame."""
@@ -48,10 +47,10 @@ class Reference(NamedTuple):
 @timed("warping")
 def warp_reference(
     frame: FrameAnalysis,
-    stylization: Stylization,
+    canvas: Canvas,
     flow: Flow,
-    validity: Mask | None = None,
     oversampled: AnyArray | None = None,
+    validity: Mask | None = None,
 ) -> Reference:
     """Warps a stylized frame to the current frame, and measures the warp confidence.
 
@@ -60,37 +59,26 @@ def warp_reference(
 
     Args:
         frame: the current frame.
-        flow: the flow from `frame` into `stylization`, (h, w, 2) in pixels.
-        validity: the `Keyframe.validity` mask, (h, w), if `stylization` is a keyframe. The warped
+        flow: the flow from `frame` into `canvas`, (h, w, 2) in pixels.
+        validity: the `Keyframe.validity` mask, (h, w), if `canvas` is a keyframe. The warped
             mask multiplies the confidence.
-        oversampled: the result of `stylization.oversample`, which is several times faster to warp.
-            Omit it for a result that lasts beyond an interval, which needs Lanczos interpolation.
+        oversampled: see `Canvas.warp`.
     """
-    descriptors = frame.content.descriptor, stylization.descriptor
+    descriptors = frame.content.descriptor, canvas.descriptor
     noise = frame.content.noise.margin
     if frame.is_camera_static or validity is not None:
         flow, confidence = select_flow(*descriptors, flow, frame.is_camera_static, noise)
     else:  # over a single frame, the flow drags the background's strokes only slightly
         confidence = warp_confidence(*descriptors, flow, noise)
-    descriptor = sample(stylization.descriptor, flow, cv2.INTER_CUBIC)
-    if oversampled is None:
-        channels = warp_array(stylization.channels, flow)
-    else:
-        channels = warp_oversampled(oversampled, flow)
-    image, detail = cv2.cvtColor(channels, cv2.COLOR_RGBA2RGB), cv2.extractChannel(channels, 3)
-    variance, brushwork = sample(stylization.variance, flow), sample(stylization.brushwork, flow)
-    people = stylization.people.transform(lambda mask: sample(mask, flow) if mask.any() else mask)
-    padding = sample_padded(stylization.padding, flow)
-    warped = Stylization(image, detail, descriptor, variance, people, brushwork, padding)
     # Squared, so that the faint padding of a trembling camera does not count.
-    confidence *= 1 - np.square(sample(stylization.padding, flow))
+    confidence *= 1 - np.square(sample(canvas.maps[Map.PADDING], flow))
     if validity is not None:
         confidence *= sample(validity, flow)
-    return Reference(warped, confidence, flow)
+    return Reference(canvas.warp(flow, oversampled), confidence, flow)
 
 
 @timed("warping")
-def blend_references(references: Sequence[Reference]) -> tuple[Stylization, Mask]:
+def blend_references(references: Sequence[Reference]) -> tuple[Canvas, Mask]:
     """Averages warped references per pixel, by their weights and their warp confidence.
 
     The weighted mean minimises the sum of the references' temporal losses (Ruder et al. 2016,
@@ -123,15 +111,10 @@ def measure_support(keyframes: Sequence[Reference], references: Sequence[Referen
     return np.asarray(np.minimum(keyframe_trust / blend_trust, 1), np.float32)
 
 
-def find_new_pixels(frame: FrameAnalysis, warped: Stylization, confidence: Mask) -> Mask:
+def find_new_pixels(warped: Canvas, confidence: Mask) -> Mask:
     """Returns a mask of the pixels that need new strokes, (h, w) in [0, 1].
 
-    The mask covers disocclusions, where the warp confidence is low, and changed detail, such as
-    text.
-
-    Args:
-        warped: the warm start, a stylization that has been warped to `frame`.
-        confidence: the warp confidence of `warped`, (h, w) in [0, 1].
+    These are disocclusions, where the warp confidence is low, and what `mark_changed_detail` has
+    marked on the warped canvas, such as text.
     """
-    changed = resize(warped.changed_detail(frame.content), size_of(confidence), "area")
-    return np.maximum(disocclusion_mask(confidence), to_float(changed))
+    return np.maximum(disocclusion_mask(confidence), warped.maps[Map.CHANGED_DETAIL])
