@@ -8,11 +8,12 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from benchmarks import ageing, cost, methods, occlusion
+from benchmarks import ageing, cost, features, methods, occlusion
 from benchmarks.styles import SAMPLES
 from tests.clips import make_clip
 from tests.helpers import PANORAMA, panning
 from vidstyle import Stylizer
+from vidstyle.cli import main as run_vidstyle
 
 pytestmark = pytest.mark.slow
 
@@ -73,6 +74,22 @@ def test_methods_counts_all_pixels_as_optimised_without_keyframes(monkeypatch):
     monkeypatch.setitem(methods.METHODS, "all-pixels", keywords)
     *_, fraction = methods.run_method(panning(2), "all-pixels")
     assert fraction == 1
+
+
+def test_features_has_a_ratio_for_each_interface_that_offers_a_feature(monkeypatch, capsys):
+    def run_here(arguments):
+        assert run_vidstyle(arguments[2:]) == 0
+        return cost.Cost(9, 3, 1)
+
+    monkeypatch.setattr(features, "measure_python", run_here)
+    monkeypatch.setattr(features, "SIZES_PX", {"small": (36, 64)})
+    monkeypatch.setattr("sys.argv", ["features", "painting", "revise-shot"])
+    features.main()
+    header, _, *rows = (line.split("|")[1:-1] for line in capsys.readouterr().out.splitlines())
+    assert header[1:] == [f" {interface}, small " for interface in features.INTERFACES]
+    assert [row[0].strip() for row in rows] == ["plain", "painting", "revise-shot"]
+    assert [row[1] for row in rows] == [" 3.0 s, 1.00 "] * 3
+    assert [" s, " in row[3] for row in rows] == [True, True, False]
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="needs sched_setaffinity")
