@@ -6,6 +6,7 @@ from pathlib import Path
 import cv2
 import numpy as np
 import pytest
+import torch
 
 from tests.clips import make_clip
 from tests.pipeline.helpers import fast_settings, make_style
@@ -71,6 +72,20 @@ def test_rough_mask_is_refined_and_keeps_its_other_regions(sam):
     refined = refine_mask(SCENE.frame(0), rough, DEVICE)
     assert iou(refined, SCENE.on_disc(0)) > 0.95
     assert refined[10:13, 10:13].all()
+
+
+def test_tracker_uses_bfloat16_where_it_is_native_and_finds_the_same_mask(clip, sam, monkeypatch):
+    first, second = clip.frames()
+    masks, dtypes = [], []
+    layer = load_model(DEVICE).mask_decoder.conv_s0
+    with layer.register_forward_hook(lambda _, __, output: dtypes.append(output.dtype)):
+        for is_native in False, True:
+            monkeypatch.setattr(
+                "vidstyle.tracking.model.has_native_bfloat16", lambda _, value=is_native: value
+            )
+            masks += [mask for _, mask in track(first, DOG, [second], DEVICE)]
+    assert (dtypes[0], dtypes[-1]) == (torch.float32, torch.bfloat16)
+    assert iou(*masks) > 0.98
 
 
 def test_memory_is_bounded(sam, monkeypatch):

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 import torch
 
+from vidstyle.device import has_native_bfloat16
 from vidstyle.errors import WeightsError
 from vidstyle.networks.weights import (
     advise_deletion,
@@ -43,6 +44,11 @@ def load_model(device: torch.device, side: int | None = None) -> Sam2VideoModel:
     return _load_model(device, side or INPUT_SIDE_PX)
 
 
+def mixed_precision(device: torch.device) -> torch.autocast:
+    """Returns a context in which SAM 2 runs in bfloat16, on a CPU that is faster that way."""
+    return torch.autocast("cpu", torch.bfloat16, enabled=has_native_bfloat16(device))
+
+
 def preprocess(image: ImageUint8, size: Size, device: torch.device) -> torch.Tensor:
     """Converts an image, (H, W, 3) uint8, to the input of SAM 2 or the detector, (1, 3, *size).
 
@@ -61,7 +67,11 @@ def _load_model(device: torch.device, side: int) -> Sam2VideoModel:
         config.vision_config.backbone_config.image_size = [side, side]
         config.vision_config.backbone_feature_sizes = [[side // n] * 2 for n in (4, 8, 16)]
         config.memory_attention_rope_feat_sizes = [side // 16] * 2
-        model = Sam2VideoModel.from_pretrained(directory, config=config)
+        # In bfloat16, torch's fused attention for CPUs takes three times as long as plain products.
+        attention = "eager" if has_native_bfloat16(device) else None
+        model = Sam2VideoModel.from_pretrained(
+            directory, config=config, attn_implementation=attention
+        )
     return model.eval().requires_grad_(False).to(device)
 
 

@@ -17,7 +17,7 @@ import torch
 from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.filters import guided_filter, list_edges
 from vidstyle.ops.resize import fit_size, resize, size_of
-from vidstyle.tracking.model import load_model, preprocess
+from vidstyle.tracking.model import load_model, mixed_precision, preprocess
 from vidstyle.types import BoolMask, FloatArray, ImageUint8, Mask, Size
 
 _COARSE_SIDE_PX = 768
@@ -217,4 +217,6 @@ def _embed(pixels: bytes, size: Size, device: torch.device) -> list[torch.Tensor
     """Returns SAM 2's feature maps of an RGB image, which is passed as bytes to be hashable."""
     model = load_model(device)
     image = np.frombuffer(pixels, np.uint8).reshape(*size, 3)
-    return model.get_image_embeddings(preprocess(image, (model.image_size,) * 2, device))
+    normalized = preprocess(image, (model.image_size,) * 2, device)
+    with mixed_precision(device):
+        return [features.float() for features in model.get_image_embeddings(normalized)]

@@ -11,7 +11,7 @@ from vidstyle.flow.estimators import farneback
 from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.resize import resize, shrink, size_of
 from vidstyle.ops.warp import sample
-from vidstyle.tracking.model import load_model, preprocess
+from vidstyle.tracking.model import load_model, mixed_precision, preprocess
 from vidstyle.tracking.segment import coarse_size, fill_speckles, is_background, to_coarse_mask
 from vidstyle.types import BoolMask, FloatArray, Frame, ImageUint8
 
@@ -84,14 +84,15 @@ class Tracker:
         """Returns the logits of the object's mask in the next image, at the model's resolution."""
         model, session = self._model, self._session
         frame = preprocess(image, (model.image_size,) * 2, model.device)
-        output = model(session, frame_idx=self._index, frame=frame)
+        with mixed_precision(model.device):
+            output = model(session, frame_idx=self._index, frame=frame)
         # The session keeps everything, but the model reads only the prompt and the last outputs.
         expired = self._index - max(model.num_maskmem, model.config.max_object_pointers_in_encoder)
         session.output_dict_per_obj[0]["non_cond_frame_outputs"].pop(expired, None)
         session.frames_tracked_per_obj[0].pop(expired, None)
         session.processed_frames.clear()
         self._index += 1
-        return fill_speckles(output.pred_masks[0, 0].cpu().numpy())
+        return fill_speckles(output.pred_masks[0, 0].float().cpu().numpy())
 
 
 def _warp_logits(reference: Frame, logits: FloatArray, frame: Frame) -> FloatArray:
