@@ -13,6 +13,7 @@ import av
 import cv2
 import numpy as np
 import pytest
+from PIL import Image
 
 from tests.clips import make_clip, moving, quadrants, read_frames, read_times
 from tests.media.helpers import convert, matches_frame, mean_abs_error, read, write_frames
@@ -213,6 +214,35 @@ def test_animation_keeps_still_pixels_and_stores_them_once(tmp_path: Path, suffi
     assert np.abs(decoded[-1, 6:8, 6:8] - (250, 220, 30)).max() < 25
     assert np.abs(decoded - images).mean() < 5
     assert path.stat().st_size < 4 * write(tmp_path / f"b{suffix}", images[:1]).stat().st_size
+
+
+@pytest.mark.parametrize("size", [(1, 1), (3, 700), (301, 403)])
+def test_gif_has_the_nearest_palette_colour_in_every_frame(
+    tmp_path: Path, size: tuple[int, int]
+) -> None:
+    """The palette of the largest size is chosen from a part of the pixels."""
+    images = [procedural_image(301, 700, seed)[: size[0], : size[1]] for seed in range(3)]
+    path = write(tmp_path / "a.gif", images)
+    with Image.open(path) as gif:
+        palette = np.reshape(gif.getpalette(), (256, 3))[:255]
+    for frame, image in zip(read(path), images, strict=True):
+        expected, actual = (x.reshape(-1, 3)[::29].astype(int) for x in (image, frame.rgb))
+        least = ((expected[:, None] - palette) ** 2).sum(axis=2).min(axis=1)
+        np.testing.assert_array_equal(((actual - expected) ** 2).sum(axis=1), least)
+        assert mean_abs_error(frame.rgb, image) < 8
+
+
+def test_gif_may_be_transparent_throughout(tmp_path: Path) -> None:
+    frames = read(write(tmp_path / "a.gif", [np.zeros((48, 64, 4), np.uint8)] * 2))
+    assert all(frame.alpha is not None and not frame.alpha.any() for frame in frames)
+
+
+def test_opaque_apng_is_lossless_without_an_alpha_channel(tmp_path: Path) -> None:
+    images = paint_still_scene()
+    path = write(tmp_path / "a.apng", images)
+    np.testing.assert_array_equal([frame.rgb for frame in read(path)], images)
+    with Image.open(path) as apng:
+        assert apng.mode == "RGB"
 
 
 def test_moving_object_leaves_no_trail_in_a_webp(tmp_path: Path) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from fractions import Fraction
@@ -16,7 +17,7 @@ from PIL import Image
 
 from vidstyle.media.decode import Packet
 from vidstyle.media.images import atomic_write, stack_alpha
-from vidstyle.types import Frame, MediaInfo, to_uint8
+from vidstyle.types import Frame, ImageUint8, MediaInfo, to_uint8
 
 _TICK_SECONDS = Fraction(1, 100)
 """Unit of the delays between the frames of a GIF, which the other formats share here."""
@@ -25,6 +26,14 @@ _MIN_DELAY_TICKS = 2
 _WEBP_QUALITY = 90
 """Quality of a WebP, from 0 to 100. The encoder skips changes that are small for this quality, so a
 lower value leaves stale blocks in a fade."""
+_APNG_COMPRESSION_LEVEL = 1
+"""zlib's level for an APNG, from 0 to 9. The default takes three times as long to save 3 %."""
+_MAX_PALETTE_SAMPLES = 1 << 16
+"""About the most pixels of each frame from which the palette of a GIF is chosen."""
+_SEARCHED_COLORS = 512
+"""Number of colours compared with a palette at a time, so that the distances stay in the cache."""
+_GIF_TRANSPARENT_ENTRY = 255
+"""Index of the palette entry that FFmpeg's filter `palettegen` reserves for transparency."""
 _GIF_HEADER_BYTES = 13 + 3 * 256
 """Length of the header and the palette that precede the first frame of a GIF."""
 _GIF_CONTROL_BLOCK = b"\x21\xf9\x04"
@@ -113,30 +122,26 @@ def _write_gif_or_apng(
     path: Path, read_images: _ImageReader, ticks: list[int], info: MediaInfo
 ) -> None:
     """Writes a GIF or an APNG, given the same arguments as `_write_webp`."""
-
-    def read_frames() -> Iterator[av.VideoFrame]:
-        for image, tick in zip(read_images(), ticks, strict=False):
-            pixels: Any = np.array(image)
-            frame = av.VideoFrame.from_ndarray(pixels, "rgba")
-            frame.pts, frame.time_base = tick, _TICK_SECONDS
-            yield frame
-
     last_delay = ticks[-1] - ticks[-2]
     is_gif = path.suffix.lower() == ".gif"
     if is_gif:
-        codec, pix_fmt, frames = "gif", "pal8", _quantize(read_frames, info)
+        codec, pix_fmt, frames = "gif", "pal8", _quantize(read_images, info)
         # A transparent frame must not build on the frame before, which would show through.
         options = {"gifflags": "0"} if info.has_alpha else {}
         muxer_options = {"loop": "0"}
     else:
-        codec, pix_fmt, frames = "apng", "rgba", read_frames()
-        options = {"pred": "paeth"}
+        # With alpha, the encoder compresses each frame up to six times, to compare ways to blend.
+        codec, pix_fmt = "apng", "rgba" if info.has_alpha else "rgb24"
+        frames = (_to_video_frame(np.array(image)) for image in read_images())
+        options = {"pred": "paeth", "compression_level": str(_APNG_COMPRESSION_LEVEL)}
         muxer_options = {"plays": "0", "final_delay": str(last_delay * _TICK_SECONDS)}
     with av.open(f"file:{path}", "w", container_options=muxer_options) as container:
         stream: Any = container.add_stream(codec, options=options, time_base=_TICK_SECONDS)
         stream.codec_context.height, stream.codec_context.width = info.size
         stream.codec_context.pix_fmt = pix_fmt
-        for frame in chain(frames, [None]):  # None flushes
+        for frame, tick in zip(chain(frames, [None]), ticks, strict=True):  # None flushes
+            if frame is not None:
+                frame.pts, frame.time_base = tick, _TICK_SECONDS
             for packet in stream.encode(frame):
                 packet.duration = last_delay  # the timestamps give all other delays
                 if is_gif and info.has_alpha:
@@ -144,25 +149,53 @@ def _write_gif_or_apng(
                 container.mux(packet)
 
 
-def _quantize(
-    read_frames: Callable[[], Iterable[av.VideoFrame]], info: MediaInfo
-) -> Iterator[av.VideoFrame]:
-    """Maps RGBA frames to one palette, without dithering, so that still pixels stay still."""
+def _to_video_frame(rgba: Any) -> av.VideoFrame:
+    return av.VideoFrame.from_ndarray(rgba, "rgba")
+
+
+def _quantize(read_images: _ImageReader, info: MediaInfo) -> Iterator[av.VideoFrame]:
+    """Maps RGBA images to one palette, without dithering, so that still pixels stay still.
+
+    FFmpeg's filter `paletteuse` is slow for the millions of colours of a stylized video.
+    """
+    palette = _choose_palette(read_images(), info)
+    # The palette entry of each 24-bit colour, which is searched when the colour first occurs.
+    entries = np.full(1 << 24, _GIF_TRANSPARENT_ENTRY, np.uint8)
+    for image in read_images():
+        pixels = np.asarray(image)
+        codes = pixels.view("<u4")[..., 0] & 0xFFFFFF
+        indices = entries.take(codes)
+        is_new = indices == _GIF_TRANSPARENT_ENTRY
+        nearest = _find_nearest(pixels[is_new][:, :3], palette[:_GIF_TRANSPARENT_ENTRY, 1:])
+        indices[is_new] = entries[codes[is_new]] = nearest
+        indices[pixels[..., 3] < 128] = _GIF_TRANSPARENT_ENTRY
+        yield av.VideoFrame.from_ndarray((indices, palette), "pal8")  # type: ignore[arg-type]
+
+
+def _choose_palette(images: Iterable[Image.Image], info: MediaInfo) -> ImageUint8:
+    """Returns a palette for RGBA images, (256, 4) ARGB, whose last entry is transparent."""
+    step = math.ceil(math.sqrt(info.width * info.height / _MAX_PALETTE_SAMPLES))
+    width, height = math.ceil(info.width / step), math.ceil(info.height / step)
     graph = Graph()
-    geometry = None, info.width, info.height, av.VideoFormat("rgba"), None, _TICK_SECONDS
-    samples, source = graph.add_buffer(*geometry), graph.add_buffer(*geometry)
-    generator, mapper = graph.add("palettegen"), graph.add("paletteuse", "dither=none")
-    samples.link_to(generator)
-    generator.link_to(mapper, input_idx=1)
-    graph.link_nodes(source, mapper, graph.add("buffersink")).configure()
-    for frame in read_frames():
-        samples.push(frame)
+    samples = graph.add_buffer(None, width, height, av.VideoFormat("rgba"), None, _TICK_SECONDS)
+    graph.link_nodes(samples, graph.add("palettegen"), graph.add("buffersink")).configure()
+    for image in images:
+        sample = image.resize((width, height), Image.Resampling.NEAREST)  # mixes no colours
+        samples.push(_to_video_frame(np.array(sample)))
         with suppress(av.BlockingIOError):  # pulling makes the filter consume the frame
             graph.vpull()
     samples.push(None)
-    for frame in read_frames():
-        source.push(frame)
-        yield graph.vpull()
+    palette: Any = graph.vpull().to_ndarray(format="argb")
+    return np.ascontiguousarray(palette.reshape(256, 4))
+
+
+def _find_nearest(colors: ImageUint8, palette: ImageUint8) -> ImageUint8:
+    """Returns the index of the nearest of up to 256 palette colours for each colour, (N, 3)."""
+    entries = palette.astype(np.float32)  # the sums below are exact, and so the same on any CPU
+    offsets = (entries**2).sum(axis=1) / 2
+    parts = np.array_split(colors, len(colors) // _SEARCHED_COLORS + 1)
+    nearest = [(offsets - part @ entries.T).argmin(axis=1) for part in parts]
+    return np.concatenate(nearest).astype(np.uint8)
 
 
 def _enable_gif_disposal(packet: Packet) -> None:
