@@ -6,7 +6,7 @@ import shutil
 import subprocess
 from fractions import Fraction
 from functools import partial
-from itertools import accumulate, islice
+from itertools import accumulate, count, islice
 from pathlib import Path
 from typing import Any
 
@@ -14,10 +14,11 @@ import av
 import numpy as np
 import pytest
 
-from tests.clips import make_clip, moving, read_packets, read_times
+from tests.clips import make_clip, moving, read_frames, read_packets, read_times
 from tests.media.helpers import convert, matches_frame, mean_abs_error, read
 from vidstyle.config.sections import EncodeSettings
 from vidstyle.errors import MediaError
+from vidstyle.media import video as video_module
 from vidstyle.media.encode import join_chunks, write_chunk
 from vidstyle.media.images import write_image
 from vidstyle.media.source import open_source
@@ -120,6 +121,48 @@ def test_alpha_survives_joining(name: str, encode: dict[str, Any], tmp_path: Pat
     for frame, alpha in zip(read(joined), alphas, strict=True):
         assert frame.alpha is not None
         assert mean_abs_error(to_uint8(frame.alpha), alpha) < 3
+
+
+_OPTIONS_OF_1_7: dict[str, dict[str, str]] = {
+    "libx264": {"crf": "23", "preset": "medium", "mbtree": "0", "x264-params": "stitchable=1"},
+    "libvpx-vp9": {"crf": "38", "b": "0", "deadline": "good", "cpu-used": "2", "row-mt": "1"},
+}
+"""The encoder options of version 1.7, whose chunks users have in their workspaces."""
+
+
+@pytest.mark.parametrize("timing", ["constant", "variable"])
+@pytest.mark.parametrize(
+    ("name", "encode"),
+    [
+        ("a.mp4", {}),
+        ("a.mp4", {"crf": 0}),
+        ("a.mp4", {"codec_profile": "baseline"}),
+        ("a.mkv", {"pix_fmt": "yuv444p10le", "crf": 12}),
+        ("a.webm", {}),
+        ("a.mov", {}),
+    ],
+    ids=str,
+)
+def test_chunk_of_version_1_7_is_joined_unchanged_with_new_chunks(
+    name: str, encode: dict[str, Any], timing: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    pts = [0, *accumulate(DURATIONS[timing][:-1])]
+    timeline = {"pts": pts, "time_base": Fraction(1, 250), "options": {"bf": "0"}}
+    source = make_clip(tmp_path / "in.mp4", FRAMES, **timeline)
+    choose, numbers = video_module.choose_encoder, count()
+
+    def choose_old_options_once(*arguments: Any) -> tuple[str, dict[str, str], str]:
+        codec, options, pix_fmt = choose(*arguments)
+        if next(numbers) == 1:
+            profile = {key: value for key, value in options.items() if key == "profile"}
+            options = _OPTIONS_OF_1_7.get(codec, {}) | profile
+        return codec, options, pix_fmt
+
+    monkeypatch.setattr(video_module, "choose_encoder", choose_old_options_once)
+    joined = convert_in_chunks(source, tmp_path / name, encode)
+    assert next(numbers) == len(LENGTHS)
+    chunks = sorted(tmp_path.glob("chunk?/*"))
+    np.testing.assert_array_equal(read_frames(joined), np.concatenate([*map(read_frames, chunks)]))
 
 
 def test_chunks_with_different_headers_are_not_joined(tmp_path: Path) -> None:

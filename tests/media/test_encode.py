@@ -245,6 +245,14 @@ def test_opaque_apng_is_lossless_without_an_alpha_channel(tmp_path: Path) -> Non
         assert apng.mode == "RGB"
 
 
+def test_prores_limits_its_data_rate_only_for_a_chosen_profile(tmp_path: Path) -> None:
+    images = [np.random.default_rng(0).integers(0, 256, (96, 128, 1), np.uint8).repeat(3, axis=2)]
+    default = write(tmp_path / "a.mov", images)
+    limited = write(tmp_path / "b.mov", images, codec_profile="hq")
+    assert mean_abs_error(read(default)[0].rgb, images[0]) < 3
+    assert limited.stat().st_size < 0.8 * default.stat().st_size
+
+
 def test_moving_object_leaves_no_trail_in_a_webp(tmp_path: Path) -> None:
     background = procedural_image(64, 96)
     images = [background.copy() for _ in range(12)]

@@ -53,13 +53,28 @@ _ENCODER_OPTIONS: dict[str, dict[str, str]] = {
     # At these CRFs, strokes are intact at full size. With x264, fine texture softens from 26 on.
     # x264's mbtree makes stylized videos larger and non-deterministic. `stitchable` and `info`
     # keep the codec headers independent of the content and of the machine, as joining requires.
-    "libx264": {"crf": "23", "preset": "medium", "mbtree": "0", "x264-params": "stitchable=1"},
+    # `ref` and `chroma-qp-offset` give x264 the colour detail and the codec headers of its preset
+    # `medium`, whose chunks in stored workspaces can thus be joined without encoding them again.
+    "libx264": {
+        "crf": "23",
+        "preset": "faster",
+        "mbtree": "0",
+        "x264-params": "stitchable=1:ref=3:chroma-qp-offset=-2",
+    },
     "libx265": {"crf": "23", "x265-params": "log-level=error:info=0"},
-    "libvpx-vp9": {"crf": "38", "b": "0", "deadline": "good", "cpu-used": "2", "row-mt": "1"},
+    "libvpx-vp9": {"crf": "38", "b": "0", "deadline": "realtime", "cpu-used": "5", "row-mt": "1"},
     "libsvtav1": {"crf": "35", "preset": "6"},
     "dnxhd": {"profile": "dnxhr_hq"},  # DNxHD proper allows only a few sizes and bit rates
 }
 """Default FFmpeg options by encoder. `EncodeSettings` can override the CRF and the profile."""
+_PRORES_QUANTIZER = 8
+"""Quantiser scale of ProRes without a chosen profile, where 1 is the finest.
+
+To meet a profile's data rate, the encoder tries many scales on each slice of a stylized frame,
+which takes seven times as long and ends at a coarser scale.
+"""
+_LAMBDA_PER_QUANTIZER = 118
+"""Units of FFmpeg's option `global_quality` per step of a quantiser scale: `FF_QP2LAMBDA`."""
 _ENCODER_THREADS = 4
 """Number of threads per encoder.
 
@@ -181,6 +196,8 @@ def choose_encoder(
     options = dict(_ENCODER_OPTIONS.get(codec, {}))
     if settings.codec_profile is not None:
         options["profile"] = settings.codec_profile
+    elif codec == "prores_ks":
+        options["global_quality"] = str(_PRORES_QUANTIZER * _LAMBDA_PER_QUANTIZER)
     listed = [pixel_format.name for pixel_format in encoder.video_formats or ()]
     fallback = "yuv420p" if "yuv420p" in listed or not listed else listed[0]
     pix_fmts = _PIX_FMTS.get(options.get("profile", "")) or _PIX_FMTS.get(codec) or (fallback,)
