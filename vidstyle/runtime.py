@@ -23,6 +23,7 @@ def configure_allocators() -> None:
     if sys.platform == "linux":
         for option in (-1, -3):  # M_TRIM_THRESHOLD, M_MMAP_THRESHOLD: reuse freed memory
             ctypes.CDLL(None).mallopt(option, 1 << 30)
+        ctypes.CDLL(None).mallopt(-2, 1 << 26)  # M_TOP_PAD: threads keep their 64 MB heaps too
         ctypes.CDLL(None).mallopt(-8, _MAX_MALLOC_ARENAS)  # M_ARENA_MAX
 
 

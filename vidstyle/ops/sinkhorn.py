@@ -70,5 +70,7 @@ def find_best_matches(points: torch.Tensor, targets: torch.Tensor, batch_size: i
 def _row_argmax(scores: torch.Tensor) -> torch.Tensor:
     """Returns the column index of the maximum, (N,), in each row of a matrix, (N, M)."""
     if scores.is_cpu:  # NumPy's argmax is vectorised, and several times faster
-        return torch.from_numpy(scores.float().numpy().argmax(axis=1))
+        # NumPy lacks bfloat16, whose positive values have the order of their bits.
+        values = scores.view(torch.int16) if scores.dtype == torch.bfloat16 else scores
+        return torch.from_numpy(values.numpy().argmax(axis=1))
     return scores.argmax(dim=1)

@@ -168,7 +168,7 @@ class Canvas(NamedTuple):
         """Interpolates all channels towards `other`, by `alpha`, (h, w). Equal pixels stay."""
         if other is self or not alpha.any():
             return self
-        maps = other.maps - self.maps
-        maps *= alpha
-        maps += self.maps
+        maps = np.empty_like(self.maps)
+        for target, start, end in zip(maps, self.maps, other.maps, strict=True):
+            np.add(start, alpha * (end - start), out=target)  # one plane stays in the CPU's cache
         return Canvas(blend_images(self.pixels, other.pixels, alpha), maps)

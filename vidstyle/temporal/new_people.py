@@ -101,7 +101,8 @@ class NewPeopleFinder:
         new_head = missed * (1 - grow_mask(warped.hair, reach_px))
         correction = np.mean(new * np.abs(skin - estimate) + refuted + new_head)
         # The first strands of a head that enters are too few for the detector.
-        is_awaited = self._expects_hair and not clean_mask(hair).any()
+        known_hair = np.maximum(hair, warped.hair * (1 - new))
+        is_awaited = self._expects_hair and not clean_mask(known_hair).any()
         is_false_alarm = correction < _MAX_DOUBTFUL_FRACTION / _FALSE_ALARM_FACTOR
         backs_off = is_false_alarm and not is_awaited
         self._max_doubt = _FALSE_ALARM_FACTOR * doubt if backs_off else _MAX_DOUBTFUL_FRACTION

@@ -10,6 +10,8 @@ sets of strokes weakens the coarse band too.
 
 from __future__ import annotations
 
+from itertools import pairwise
+
 import cv2
 import numpy as np
 
@@ -65,10 +67,9 @@ def restore_variance(image: AnyArray, target: FloatArray) -> AnyArray:
 
 def _extract_bands(image: AnyArray, needs_coarse: bool) -> list[AnyArray]:
     """Returns the fine band of an RGB image's luma, and the coarse band if needed, each (H, W)."""
-    luma = cv2.cvtColor(image, cv2.COLOR_RGB2GRAY).astype(np.float32)
-    blurred = cv2.GaussianBlur(luma, _BAND_PX, 0)
-    bands: list[AnyArray] = [luma - blurred]
+    luma = cv2.cvtColor(image, cv2.COLOR_RGB2GRAY)
+    levels = [luma, cv2.GaussianBlur(luma, _BAND_PX, 0)]
     if needs_coarse:  # the shading is smooth enough to be found at half the size
-        half = gaussian_blur(cv2.resize(blurred, None, fx=0.5, fy=0.5), _COARSE_SIGMA_PX)
-        bands.append(blurred - resize(half, size_of(luma), "bilinear"))
-    return bands
+        half = cv2.resize(levels[1], None, fx=0.5, fy=0.5).astype(np.float32)
+        levels.append(resize(gaussian_blur(half, _COARSE_SIGMA_PX), size_of(luma), "bilinear"))
+    return [cv2.subtract(fine, coarse, dtype=cv2.CV_32F) for fine, coarse in pairwise(levels)]
