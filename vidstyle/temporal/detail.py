@@ -36,6 +36,8 @@ this difference, and saturates at twice this difference."""
 _THIN_EDGE_GREY_LEVELS = 15
 """Strength, in 8-bit grey levels of `Detail`, above which `restore_thin_edges` copies a thin edge.
 Text exceeds this strength, and most foliage does not."""
+_DENSITY_SIGMA_PX = 0.6
+"""Sigma of the window in which thin edges are counted, in working-resolution pixels."""
 _THIN_EDGE_DENSITIES = 0.375, 0.625
 """Two local densities of thin edges, at which none and all are copied. Glints stay below."""
 _STROKE_WEIGHT = 0.5
@@ -73,18 +75,20 @@ def detail_change_mask(detail: Detail, other: Detail, working_size: Size, tolera
     return to_float(pool(cv2.blur(mask, (side, side)), working_size))
 
 
-def restore_thin_edges(image: AnyArray, detail: Detail, working_size: Size) -> AnyArray:
+def restore_thin_edges(image: AnyArray, detail: Detail, region: Mask) -> AnyArray:
     """Copies strong content edges that vanish at the working resolution into a stylized image.
 
     This keeps subtitles legible in frames that are much larger than the working resolution.
 
     Args:
-        image: the stylized image, (H, W, 3) in [0, 255]. The result has this shape and dtype.
+        image: the stylized image, (H, W, 3). The result has this shape and dtype.
         detail: the high-pass filtered luma of the content image, (H, W).
+        region: positive where the result is needed, (h, w).
     """
-    visible = resize(pool(detail, working_size), size_of(detail))
-    mask = detail_change_mask(detail, visible, working_size, _THIN_EDGE_GREY_LEVELS)
-    mask = ramp(gaussian_blur(mask, 0.6), *_THIN_EDGE_DENSITIES)
+    visible = resize(pool(detail, size_of(region)), size_of(detail))
+    mask = detail_change_mask(detail, visible, size_of(region), _THIN_EDGE_GREY_LEVELS)
+    density = gaussian_blur(mask, _DENSITY_SIGMA_PX)
+    mask = ramp(density, *_THIN_EDGE_DENSITIES) * (grow_mask(region, 1) > 0)
     return replace_detail(image, np.full_like(detail, 128), detail, mask)
 
 
