@@ -33,12 +33,12 @@ from vidstyle.progress import StepCallback, ignore_progress
 from vidstyle.shots.illumination import measure_contrast
 from vidstyle.shots.scan import ShotScan, scan_uncut
 from vidstyle.shots.shot_state import Painting
+from vidstyle.shots.style_schedule import StyleSchedule
 from vidstyle.subjects.people import choose_detector, find_people, load_detector
 from vidstyle.synthesis.analogy import Analogy
 from vidstyle.temporal import driver
 from vidstyle.temporal.context import ShotContext
 from vidstyle.temporal.driver import WHOLE_SHOT, SegmentBounds, StylizedFrame
-from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.types import (
     FloatArray,
     Flow,

@@ -20,7 +20,7 @@ from vidstyle.ops.blending import add_difference, blend_poisson, mix_integers, t
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.resize import enlarge, resize, size_of
 from vidstyle.ops.reveal import reveal_mask
-from vidstyle.temporal.style_schedule import StyleSchedule
+from vidstyle.shots.style_schedule import StyleSchedule
 from vidstyle.types import Frame, ImageArray
 
 

@@ -18,7 +18,7 @@ from vidstyle.ops import blending
 from vidstyle.ops.blending import blend_poisson, transfer_brightness
 from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.filters import gaussian_blur
-from vidstyle.temporal.style_schedule import StyleSchedule
+from vidstyle.shots.style_schedule import StyleSchedule
 from vidstyle.types import Frame
 
 NO_MASK = torch.ones(())

@@ -97,6 +97,17 @@ def test_search_for_an_expected_head_goes_on_and_renews_all_its_hair(detect):
     assert missed[LEFT].mean() > 0.95
 
 
+def test_head_that_is_in_view_already_is_not_awaited(detect):
+    """The hair is too small to follow by its colour, and a brown dog raises the doubt."""
+    head, dog = make_people(hair=draw(np.s_[8:16, 4:12])), draw(np.s_[30:, 40:])
+    image = np.full((*dog.shape, 3), 128, np.uint8)
+    content = Mock(image=image, descriptor=np.dstack([SKIN_GREY_LEVELS * dog] * 4))
+    finder = NewPeopleFinder(detect, head)
+    for _ in range(3):
+        finder.find(content, head, dog)
+    assert detect.call_count == 1
+
+
 def test_coat_that_the_warp_drags_hair_over_is_no_hair(detect):
     head, coat = np.s_[:30, 20:60], np.s_[42:, 20:60]
     warped, detect.return_value = (

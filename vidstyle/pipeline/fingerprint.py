@@ -29,7 +29,7 @@ from vidstyle.pipeline.layout import StoredShot, make_key
 from vidstyle.pipeline.preparation import PreparedJob
 from vidstyle.pipeline.scans import ScannedShot
 from vidstyle.pipeline.segments import closes_loop
-from vidstyle.temporal.style_schedule import StyleSchedule
+from vidstyle.shots.style_schedule import StyleSchedule
 
 FRAMES_NAME = "frames"
 """Name under which a fingerprint holds the digest of the shot's input frames."""

@@ -27,8 +27,8 @@ from vidstyle.pipeline.tracked_masks import open_masks
 from vidstyle.progress import StepCallback, ignore_progress
 from vidstyle.shots.cuts import split_shots
 from vidstyle.shots.letterbox import STABLE_LETTERBOX_FRAMES
+from vidstyle.shots.style_schedule import StyleSchedule
 from vidstyle.temporal.driver import StylizedFrame
-from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.types import Flow, Frame, ImageArray, MaskReader, MediaInfo, Size
 
 _CUT_SEARCH_FRAMES = 256

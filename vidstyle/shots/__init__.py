@@ -17,6 +17,9 @@ and puts them back on the result. All other modules see only normalised frames. 
 - `noise` measures the sensor noise in every eighth frame. The estimate rises at once, and falls
   slowly.
 
+`style_schedule` gives each frame its style weights and masks, and `descriptor` describes the frame
+in the colours of those styles.
+
 The package aims at three properties, which the tests in `tests/shots` check:
 
 1. The brightness of the result does not jump, unless the brightness of the scene does.

@@ -51,6 +51,7 @@ from vidstyle.media.timeline import exact_rate
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.paths import PathLike, is_path, to_path
 from vidstyle.progress import StepCallback, ignore_progress
+from vidstyle.shots.style_schedule import StyleSchedule
 from vidstyle.stylizer.caller_frames import (
     CallerFrame,
     ImageQueue,
@@ -59,7 +60,6 @@ from vidstyle.stylizer.caller_frames import (
     record_frames,
 )
 from vidstyle.stylizer.streaming import stylize_shots
-from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.tracking.named import track_selection
 from vidstyle.tracking.segment import matte
 from vidstyle.types import (

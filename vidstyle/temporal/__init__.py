@@ -17,15 +17,16 @@ The steps of the methods:
 - `warm_start`: warps and blends stylized frames into the initial image of a frame.
 - `new_people`: finds the skin and hair among the new pixels between keyframes.
 - `new_paint`: fills new pixels from the user's paintings.
-- `frame_optimizer`: runs the image optimiser of `nst` on a frame.
+- `frame_optimizer`: runs the image optimiser of `nst` on a frame. Only this module has tensors.
+- `rendering`: corrects a canvas by what has changed in the content, for the output.
 - `detail`: finds and corrects changes of thin structures, such as text.
 - `sharpness`: restores the contrast that warping and blending remove.
 
 The data:
 
-- `state`: what is carried from frame to frame, above all `Canvas`.
+- `canvas`: a stylized frame, and all that follows the scene with its strokes.
+- `state`: the canvases that are carried from frame to frame.
 - `context`: the settings and estimators with which a shot is stylized.
-- `style_schedule`: the style weights and style masks of each frame.
 
 Terms that the modules share:
 
@@ -33,6 +34,7 @@ Terms that the modules share:
 - Normalised frame: the active area, divided by the illumination gain of fades, lamps and flashes.
 - (H, W) is the render size, and (h, w) the working resolution, at which flow and masks are
   computed. Inside the methods, both sizes cover only the active area.
+- Images and their differences are in 8-bit grey levels, also as float32. Masks are in [0, 1].
 - Strokes: the brush texture that stylization adds to the content.
 - Keyframe: a frame that is stylized ahead of the frames before it, as a long-term reference. A
   given keyframe is supplied from outside: a painting, or a frame that was stylized elsewhere.

@@ -14,7 +14,7 @@ import cv2
 import numpy as np
 import numpy.typing as npt
 
-from vidstyle.ops.filters import add_enlarged, blend_images
+from vidstyle.ops.filters import add_change, blend_images
 from vidstyle.ops.resize import pool, size_of
 from vidstyle.ops.warp import flow_to_positions, oversample, warp_array, warp_oversampled
 from vidstyle.temporal.analysis import FrameAnalysis
@@ -117,7 +117,7 @@ class Canvas(NamedTuple):
     def to_image(self, change: FloatArray | float = 0) -> AnyArray:
         """Returns the stylized image, (H, W, 3), plus a further smooth change, (h, w, 3)."""
         colors = cv2.cvtColor(self.pixels, cv2.COLOR_RGBA2RGB)
-        return add_enlarged(colors, self.correction + change)
+        return add_change(colors, self.correction + change)
 
     def to_working_image(self) -> FloatArray:
         """Returns the stylized image at the working resolution, (h, w, 3)."""

@@ -10,8 +10,8 @@ from vidstyle.flow.estimators import FlowEstimator
 from vidstyle.nst.image_stylizer import ImageStylizer
 from vidstyle.progress import StepCallback
 from vidstyle.shots.shot_state import Painting
+from vidstyle.shots.style_schedule import StyleSchedule
 from vidstyle.synthesis.analogy import Analogy
-from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.types import FloatArray, ImageArray, ImageUint8, Mask, People
 
 PeopleSearch = Callable[[ImageUint8, bool], People[Mask]]

@@ -15,7 +15,7 @@ import cv2
 import numpy as np
 
 from vidstyle.ops.filters import (
-    add_luminance,
+    add_change,
     blend_images,
     gaussian_blur,
     grow_mask,
@@ -112,7 +112,7 @@ def replace_detail(image: AnyArray, depicted: AnyArray, detail: Detail, mask: Ma
     softened = cv2.addWeighted(image, _STROKE_WEIGHT, base, 1 - _STROKE_WEIGHT, 0)
     offset = 256 * (_STROKE_WEIGHT - 1)
     change = cv2.addWeighted(detail, 2, depicted, -2 * _STROKE_WEIGHT, offset, dtype=cv2.CV_32F)
-    return blend_images(image, add_luminance(softened, change), mask)
+    return blend_images(image, add_change(softened, change), mask)
 
 
 def _distance_from_range(detail: Detail, other: Detail) -> AnyArray:

@@ -94,7 +94,7 @@ would restore the old strokes, whose sharpening would then add up from keyframe 
 def stylize_interval(
     interval: Interval, state: PropagationState | None, end: Keyframe, optimizer: FrameOptimizer
 ) -> Iterator[Canvas]:
-    """Yields the stylization of each frame of `interval.changed`, given the interval's keyframe.
+    """Yields the canvas of each frame of `interval.changed`, given the interval's keyframe.
 
     A keyframe that does not stem from the keyframe before is shown unblended: a painting, the start
     of a loop or of the next segment, or the shot's first clear frame. The other frames then blend

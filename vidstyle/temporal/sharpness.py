@@ -15,7 +15,7 @@ from itertools import pairwise
 import cv2
 import numpy as np
 
-from vidstyle.ops.filters import add_luminance, gaussian_blur
+from vidstyle.ops.filters import add_change, gaussian_blur
 from vidstyle.ops.resize import pool, resize, size_of
 from vidstyle.types import AnyArray, FloatArray, Mask
 
@@ -62,7 +62,7 @@ def restore_variance(image: AnyArray, target: FloatArray) -> AnyArray:
         before, after = (cv2.blur(variance, _WINDOW_PX) + flat for variance in (recorded, current))
         gain = np.sqrt(before / after).clip(1, _MAX_GAIN)
         band *= resize(gain - 1, size_of(image), "bilinear")
-    return add_luminance(image, sum(bands[1:], bands[0]))
+    return add_change(image, sum(bands[1:], bands[0]))
 
 
 def _extract_bands(image: AnyArray, needs_coarse: bool) -> list[AnyArray]:

@@ -24,7 +24,7 @@ from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.preparation import prepare_preview
 from vidstyle.pipeline.tracked_masks import open_masks
 from vidstyle.pipeline.validation import check_inputs
-from vidstyle.temporal.style_schedule import StyleSchedule
+from vidstyle.shots.style_schedule import StyleSchedule
 from vidstyle.types import Frame
 
 SIZE = (48, 64)
