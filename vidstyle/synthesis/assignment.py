@@ -46,7 +46,8 @@ def assign_patches(points: Tensor, targets: Tensor, potential: Tensor, damping: 
         return find_best_matches(points, targets.T, _GPU_BATCH_POINTS)
     if len(points) * len(targets) <= _MAX_EXHAUSTIVE_SCORES:
         return _search(points, targets)
-    seeds = points[:: len(points) // _GROUPS][:_GROUPS, :-2]
+    generator = torch.Generator().manual_seed(0)  # a regular stride could hit only one of stripes
+    seeds = points[torch.randint(len(points), [_GROUPS], generator=generator), :-2]
     groups = _search(points[:, :-1], torch.column_stack([seeds, -seeds.square().sum(dim=1) / 2]))
     order, shortlists = groups.argsort(stable=True), _make_shortlists(points, targets, groups)
     batches = torch.split(points[order], groups.bincount(minlength=_GROUPS).tolist())

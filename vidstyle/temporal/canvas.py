@@ -15,7 +15,7 @@ import numpy as np
 import numpy.typing as npt
 
 from vidstyle.ops.filters import add_change, blend_images
-from vidstyle.ops.resize import pool, size_of
+from vidstyle.ops.resize import resize, size_of
 from vidstyle.ops.warp import flow_to_positions, oversample, warp_array, warp_oversampled
 from vidstyle.temporal.analysis import FrameAnalysis
 from vidstyle.temporal.sharpness import measure_variance
@@ -121,7 +121,7 @@ class Canvas(NamedTuple):
 
     def to_working_image(self) -> FloatArray:
         """Returns the stylized image at the working resolution, (h, w, 3)."""
-        return pool(self.pixels, self.working_size)[..., :3] + self.correction
+        return resize(self.pixels, self.working_size, "area")[..., :3] + self.correction
 
     def with_maps(self, values: Mapping[Map, FloatArray | float]) -> Canvas:
         """Returns a canvas in which these maps have other values, each (h, w) or a number."""
