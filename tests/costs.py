@@ -22,9 +22,9 @@ def find_renewed_pixels(results):
         record(frame, start.reinitialize)
         return optimize(self, frame, warped, start, plan, people)
 
-    def record_initialize(self, frame, start, people, content):
+    def record_initialize(self, frame, warped, start, people, content):
         record(frame, start.update)
-        return initialize(self, frame, start, people, content)
+        return initialize(self, frame, warped, start, people, content)
 
     with patch.multiple(
         FrameOptimizer, optimize=record_optimize, initialize_new_pixels=record_initialize

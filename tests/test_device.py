@@ -266,6 +266,8 @@ def test_masks_of_people_and_captions_match_cpu_result(device, monkeypatch):
         return assign_patches(*arguments)
 
     monkeypatch.setattr("vidstyle.synthesis.patches.assign_patches", record)
+    # A GPU searches all patches, whereas a CPU would search shortlists.
+    monkeypatch.setattr("vidstyle.synthesis.assignment._MAX_EXHAUSTIVE_SCORES", float("inf"))
     result = stylize_captioned_portrait(device)
     assert any(damping.device == FAKE and damping.cpu().any() for damping in dampings)
     error = np.abs(result - stylize_captioned_portrait("cpu"))

@@ -232,6 +232,15 @@ def test_gif_has_the_nearest_palette_colour_in_every_frame(
         assert mean_abs_error(frame.rgb, image) < 8
 
 
+def test_gif_keeps_the_colour_of_a_thin_line(tmp_path: Path) -> None:
+    image = np.full((400, 600, 3), 128, np.uint8)
+    image[100], image[:, 201], image[203] = (255, 0, 0), (0, 255, 0), (0, 0, 255)
+    image[:, 400] = 255, 0, 255
+    first, _ = read(write(tmp_path / "a.gif", [image, image // 2 * 2]))
+    lines = np.s_[[100, 50, 203, 50], [50, 201, 50, 400]]
+    assert np.abs(first.rgb[lines].astype(int) - image[lines]).max() <= 2
+
+
 def test_gif_may_be_transparent_throughout(tmp_path: Path) -> None:
     frames = read(write(tmp_path / "a.gif", [np.zeros((48, 64, 4), np.uint8)] * 2))
     assert all(frame.alpha is not None and not frame.alpha.any() for frame in frames)
@@ -243,6 +252,12 @@ def test_opaque_apng_is_lossless_without_an_alpha_channel(tmp_path: Path) -> Non
     np.testing.assert_array_equal([frame.rgb for frame in read(path)], images)
     with Image.open(path) as apng:
         assert apng.mode == "RGB"
+
+
+def test_prores_with_alpha_is_nearly_lossless(tmp_path: Path) -> None:
+    image = np.dstack([procedural_image(96, 128, 0), np.full((96, 128), 200, np.uint8)])
+    (frame,) = read(write(tmp_path / "a.mov", [image]))
+    assert np.abs(frame.rgb.astype(int) - image[..., :3]).max() <= 2
 
 
 def test_prores_limits_its_data_rate_only_for_a_chosen_profile(tmp_path: Path) -> None:

@@ -97,6 +97,19 @@ def test_killed_job_resumes_from_checkpoint_with_identical_frames(
     assert list(output.parent.iterdir()) == [output]
 
 
+def test_checkpoint_of_another_layout_is_passed_over(style: Path, tmp_path: Path) -> None:
+    take, output = make_take(tmp_path / "take.mkv", 9), tmp_path / "out"
+    settings = fast_keywords(keyframe_interval=4)
+    with pytest.raises(Interrupted):
+        stylize(take, style, output, progress=Recorder(stop_after=6), **settings)
+    (checkpoint,) = tmp_path.glob("*/checkpoints/*-0000004.npz")
+    np.savez(checkpoint, record="[1, 2, 3]")
+    resumed = Recorder()
+    stylize(take, style, output, progress=resumed, **settings)
+    assert resumed.started[0][1] >= 6
+    assert len(read_files(output)) == 9
+
+
 @pytest.mark.slow
 def test_job_with_another_end_or_style_scale_loses_nothing(
     video: Path, style: Path, expected: list[bytes], tmp_path: Path

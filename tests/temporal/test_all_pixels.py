@@ -108,8 +108,10 @@ def test_previous_frame_has_two_thirds_of_the_warm_start(monkeypatch):
     """The previous frame is replaced by white, and the keyframes by black."""
     stylize_frame = propagation.stylize_frame
 
-    def fill(stylization, value):
-        return stylization._replace(image=np.full_like(stylization.image, value))
+    def fill(canvas, value):
+        pixels = canvas.pixels.copy()
+        pixels[..., :3] = value
+        return canvas._replace(pixels=pixels)
 
     def stylize_marked(frame, previous, keyframes, *arguments):
         keyframes = [item._replace(warped=fill(item.warped, 0)) for item in keyframes]

@@ -146,7 +146,7 @@ def test_large_face_keeps_its_strokes_on_and_between_keyframes(film_speaker, pre
 
 @pytest.mark.slow
 def test_overlapping_tiles_do_not_double_the_steps_on_a_face(film_speaker, monkeypatch):
-    def repeat_fine_tiles(mask, max_pixels, _):
+    def repeat_fine_tiles(mask, max_pixels, **_):
         is_partial = max_pixels < np.inf and not mask.all()
         whole = np.s_[0 : mask.shape[2], 0 : mask.shape[3]]
         return [whole] * (copies if is_partial else 1)

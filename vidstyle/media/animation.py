@@ -13,7 +13,7 @@ from typing import Any
 import av
 import numpy as np
 from av.filter import Graph
-from PIL import Image
+from PIL import Image, ImageChops
 
 from vidstyle.media.decode import Packet
 from vidstyle.media.images import atomic_write, stack_alpha
@@ -179,8 +179,9 @@ def _choose_palette(images: Iterable[Image.Image], info: MediaInfo) -> ImageUint
     graph = Graph()
     samples = graph.add_buffer(None, width, height, av.VideoFormat("rgba"), None, _TICK_SECONDS)
     graph.link_nodes(samples, graph.add("palettegen"), graph.add("buffersink")).configure()
-    for image in images:
-        sample = image.resize((width, height), Image.Resampling.NEAREST)  # mixes no colours
+    for index, image in enumerate(images):
+        shifted = ImageChops.offset(image, index % step)  # or a thin line could miss every sample
+        sample = shifted.resize((width, height), Image.Resampling.NEAREST)  # mixes no colours
         samples.push(_to_video_frame(np.array(sample)))
         with suppress(av.BlockingIOError):  # pulling makes the filter consume the frame
             graph.vpull()

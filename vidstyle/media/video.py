@@ -68,7 +68,7 @@ _ENCODER_OPTIONS: dict[str, dict[str, str]] = {
 }
 """Default FFmpeg options by encoder. `EncodeSettings` can override the CRF and the profile."""
 _PRORES_QUANTIZER = 8
-"""Quantiser scale of ProRes without a chosen profile, where 1 is the finest.
+"""Quantiser scale of ProRes 422 without a chosen profile, where 1 is the finest.
 
 To meet a profile's data rate, the encoder tries many scales on each slice of a stylized frame,
 which takes seven times as long and ends at a coarser scale.
@@ -196,12 +196,13 @@ def choose_encoder(
     options = dict(_ENCODER_OPTIONS.get(codec, {}))
     if settings.codec_profile is not None:
         options["profile"] = settings.codec_profile
-    elif codec == "prores_ks":
-        options["global_quality"] = str(_PRORES_QUANTIZER * _LAMBDA_PER_QUANTIZER)
     listed = [pixel_format.name for pixel_format in encoder.video_formats or ()]
     fallback = "yuv420p" if "yuv420p" in listed or not listed else listed[0]
     pix_fmts = _PIX_FMTS.get(options.get("profile", "")) or _PIX_FMTS.get(codec) or (fallback,)
-    return codec, options, settings.pix_fmt or pix_fmts[-1 if with_alpha else 0]
+    pix_fmt = settings.pix_fmt or pix_fmts[-1 if with_alpha else 0]
+    if (codec, pix_fmt, settings.codec_profile) == ("prores_ks", "yuv422p10le", None):
+        options["global_quality"] = str(_PRORES_QUANTIZER * _LAMBDA_PER_QUANTIZER)
+    return codec, options, pix_fmt
 
 
 def keeps_alpha(output: Path, settings: EncodeSettings) -> bool:

@@ -15,6 +15,8 @@ from dataclasses import replace
 from itertools import islice, pairwise
 from typing import NamedTuple
 
+from pydantic import ValidationError
+
 from vidstyle._version import __version__
 from vidstyle.config.settings import Settings
 from vidstyle.errors import MediaError
@@ -97,9 +99,12 @@ def stylize_segment(
     for gap in find_gaps(store, segment.frames):
         start, bounds = first, SegmentBounds()
         if not is_foreign:
-            start, arrays = store.load_checkpoint(range(first, gap.start))
-            bounds = SegmentBounds(from_arrays(Checkpoint, arrays))
-        elif gap.start > first and store.frame_file(gap.start - 1).exists():
+            try:
+                start, arrays = store.load_checkpoint(range(first, gap.start))
+                bounds = SegmentBounds(from_arrays(Checkpoint, arrays))
+            except ValidationError:  # the commits between two releases share a version
+                start, is_foreign = first, True
+        if is_foreign and gap.start > first and store.frame_file(gap.start - 1).exists():
             start, bounds = gap.start - 1, SegmentBounds(start=store.read_frame(gap.start - 1))
         frames = _decode(inputs, range(start, segment.frames.stop), cursor)
         results = _stylize(inputs, segment, store, frames, bounds)

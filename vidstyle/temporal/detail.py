@@ -72,7 +72,7 @@ def detail_change_mask(detail: Detail, other: Detail, working_size: Size, tolera
     side = 2 * math.ceil(len(detail) / working_size[0] / 2) + 1
     peaks = cv2.dilate(change, np.ones((side, side)))
     mask = cv2.addWeighted(peaks, 255 / tolerance, peaks, 0, -255)
-    return to_float(pool(cv2.blur(mask, (side, side)), working_size))
+    return to_float(resize(cv2.blur(mask, (side, side)), working_size, "area"))
 
 
 def restore_thin_edges(image: AnyArray, detail: Detail, region: Mask) -> AnyArray:
@@ -85,7 +85,7 @@ def restore_thin_edges(image: AnyArray, detail: Detail, region: Mask) -> AnyArra
         detail: the high-pass filtered luma of the content image, (H, W).
         region: positive where the result is needed, (h, w).
     """
-    visible = resize(pool(detail, size_of(region)), size_of(detail))
+    visible = resize(resize(detail, size_of(region)), size_of(detail))
     mask = detail_change_mask(detail, visible, size_of(region), _THIN_EDGE_GREY_LEVELS)
     density = gaussian_blur(mask, _DENSITY_SIGMA_PX)
     mask = ramp(density, *_THIN_EDGE_DENSITIES) * (grow_mask(region, 1) > 0)

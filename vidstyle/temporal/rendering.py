@@ -13,7 +13,7 @@ from functools import partial
 import cv2
 import numpy as np
 
-from vidstyle.ops.filters import blend_images, gaussian_blur, soft_threshold
+from vidstyle.ops.filters import blend_images, gaussian_blur, ramp, soft_threshold
 from vidstyle.ops.resize import resize
 from vidstyle.temporal.analysis import FrameContent
 from vidstyle.temporal.canvas import Canvas, Map
@@ -29,6 +29,9 @@ _MAX_RELIGHT_GREY_LEVELS = 24
 """Largest colour change that `relight` applies. With more, a flash in a keyframe would last."""
 _MAX_HIDDEN_GREY_LEVELS = 32
 """Largest change of `Detail` that brushwork hides. Fur stays below."""
+_REPLACED_COVERAGES = 0.15, 0.65
+"""Two values of `Map.CHANGED_DETAIL` at which none and all of the detail is replaced. A thin line
+covers only a part of a working-resolution pixel."""
 _CODEC_NOISE_GREY_LEVELS = 8
 """Soft threshold on colour changes, which drops codec noise, so that static regions stay still."""
 
@@ -43,7 +46,8 @@ def render(canvas: Canvas, content: FrameContent) -> AnyArray:
     change = soft_threshold(gaussian_blur(change, _CHANGE_SIGMA_PX), _CODEC_NOISE_GREY_LEVELS)
     image = canvas.to_image(_keep_hue_of_people(canvas, change))
     image = restore_variance(image, canvas.maps[[Map.FINE_VARIANCE, Map.COARSE_VARIANCE]])
-    return replace_detail(image, canvas.detail, content.detail, canvas.maps[Map.CHANGED_DETAIL])
+    mask = ramp(canvas.maps[Map.CHANGED_DETAIL], *_REPLACED_COVERAGES)
+    return replace_detail(image, canvas.detail, content.detail, mask)
 
 
 def mark_changed_detail(canvas: Canvas, content: FrameContent) -> Canvas:
