@@ -194,9 +194,10 @@ def stylize_video(device, loss):
         device=device,
         working_size=48,
         style_loss=loss,
-        # Sorting amplifies rounding errors on some inputs, with or without outlines. The outlines
-        # are drawn on the CPU, and the other loss covers them.
+        # Sorting amplifies rounding errors on some inputs, until other patches are chosen. The
+        # other loss covers outlines and patches.
         outlines=loss != "histogram",
+        patches=loss != "histogram",
         style_layers=["relu1_1", "relu3_1"],
         content_layers=["relu2_2"],
         iterations=2,
