@@ -60,7 +60,7 @@ def find_best_matches(points: torch.Tensor, targets: torch.Tensor, batch_size: i
     """Returns the index, (N,), of the target that has the largest dot product with each point.
 
     Args:
-        points: the points as rows, (N, D).
+        points: the points as rows, (N, D). In bfloat16, their best products must not be negative.
         targets: the targets as columns, (D, M).
         batch_size: the number of points whose dot products are held in memory at once.
     """

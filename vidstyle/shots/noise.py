@@ -135,10 +135,8 @@ def _measure_residual(image: ImageUint8, other: ImageUint8, flow: Flow) -> float
         np.concatenate([block[:_MAX_BLOCK_PX] for block in np.array_split(np.arange(side), count)])
         for side, count in zip(size_of(image), _BLOCKS, strict=True)
     )
-    samples = np.ix_(rows, columns)
-    positions = resize_flow(flow, size_of(other))[samples] + np.dstack(
-        np.meshgrid(columns, rows)
-    ).astype(np.float32)
+    samples, grid = np.ix_(rows, columns), np.dstack(np.meshgrid(columns, rows))
+    positions = resize_flow(flow, size_of(other))[samples] + grid.astype(np.float32)
     warped = cv2.remap(other, positions, None, cv2.INTER_CUBIC, borderMode=cv2.BORDER_REPLICATE)
     image = image[samples]
     residual = high_pass(image.astype(np.float32) - warped, _LIGHTING_SIGMA_PX)

@@ -31,7 +31,7 @@ def assign_patches(points: Tensor, targets: Tensor, potential: Tensor, damping: 
     """Returns the index of the best target, (N,), for each of the points, (N, D).
 
     The best target is the nearest, except that otherwise rare targets get a bonus. A large search
-    on a CPU is approximate: about 95 % of the points get their best target.
+    on a CPU is approximate: over 90 % of the points get their best target.
 
     Args:
         targets: the candidates, (M, D).
@@ -46,7 +46,7 @@ def assign_patches(points: Tensor, targets: Tensor, potential: Tensor, damping: 
         return find_best_matches(points, targets.T, _GPU_BATCH_POINTS)
     if len(points) * len(targets) <= _MAX_EXHAUSTIVE_SCORES:
         return _search(points, targets)
-    generator = torch.Generator().manual_seed(0)  # a regular stride could hit only one of stripes
+    generator = torch.Generator().manual_seed(0)  # a regular stride could alias with stripes
     seeds = points[torch.randint(len(points), [_GROUPS], generator=generator), :-2]
     groups = _search(points[:, :-1], torch.column_stack([seeds, -seeds.square().sum(dim=1) / 2]))
     order, shortlists = groups.argsort(stable=True), _make_shortlists(points, targets, groups)

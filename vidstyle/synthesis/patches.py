@@ -47,7 +47,7 @@ class PatchSearch(NamedTuple):
     candidates: int = 4096
     """Number of style patches to choose from."""
     overlaps: tuple[int, ...] = 2, 3
-    """For each pass, the number of patches that cover a pixel along each axis. A second pass makes
+    """Number of patches that cover a pixel along each axis, in each pass. A second pass makes
     neighbouring patches coherent."""
 
 

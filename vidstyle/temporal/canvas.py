@@ -29,11 +29,11 @@ class Map(IntEnum):
     """The names of the single channels of `Canvas.maps`. Masks are in [0, 1]."""
 
     FACES = 0
-    """With `SKIN` and `HAIR`, the masks of the `People` with which the pixels were stylized."""
+    """Mask of the faces with which the pixels were stylized. `SKIN` and `HAIR` are alike."""
     SKIN = auto()
     HAIR = auto()
     FINE_VARIANCE = auto()
-    """With `COARSE_VARIANCE`, the `measure_variance` of the strokes when they were made."""
+    """The strokes' `measure_variance` when they were made, together with `COARSE_VARIANCE`."""
     COARSE_VARIANCE = auto()
     BRUSHWORK = auto()
     """Mask of the user's paint that hides the content's fine detail."""

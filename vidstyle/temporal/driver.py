@@ -320,7 +320,7 @@ def _stylize_interval(
 ) -> Generator[_Unrendered]:
     """Stylizes an interval, and yields the frames of `interval.shown`.
 
-    Black and repeated frames reuse the latest stylization.
+    Black and repeated frames reuse the latest canvas.
 
     Args:
         state: the state after the previous interval. None at the start of a shot.

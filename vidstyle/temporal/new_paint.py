@@ -24,7 +24,7 @@ def copy_paint(
     context: ShotContext,
     warp_confidence: Mask | None = None,
 ) -> tuple[Canvas, Mask]:
-    """Fills the new pixels of a warped stylization from the shot's paintings, if it has any.
+    """Fills the new pixels of a warped canvas from the shot's paintings, if it has any.
 
     The latest painting comes first, and the painting before fills in the rest.
 
@@ -34,7 +34,7 @@ def copy_paint(
             new pixels keep none of the warped paint.
 
     Returns:
-        The stylization with the paint, and the part of `new` that no painting shows, which is left
+        The canvas with the paint, and the part of `new` that no painting shows, which is left
         to the optimiser.
     """
     if not (frame.shot.paintings and new.any()):
@@ -61,7 +61,7 @@ def copy_paint(
 def _paint(
     frame: FrameAnalysis, warped: Canvas, mask: Mask, analogy: Analogy
 ) -> tuple[Canvas, Mask]:
-    """Returns the results of `Analogy.paint`, with the image as a stylization like `warped`."""
+    """Returns the results of `Analogy.paint`, with the image as a canvas like `warped`."""
     paint, confidence, brushwork = analogy.paint(
         frame.source.image, frame.content.guide, mask, frame.is_camera_static
     )

@@ -51,7 +51,7 @@ def render(canvas: Canvas, content: FrameContent) -> AnyArray:
 
 
 def mark_changed_detail(canvas: Canvas, content: FrameContent) -> Canvas:
-    """Sets `Map.CHANGED_DETAIL` where the edges of a frame differ from those of its warped canvas.
+    """Sets `Map.CHANGED_DETAIL` where a frame and its warped canvas have different edges.
 
     Under brushwork, only edges as strong as a subtitle's count.
     """

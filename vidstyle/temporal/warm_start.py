@@ -85,7 +85,7 @@ def blend_references(references: Sequence[Reference]) -> tuple[Canvas, Mask]:
     eq. 9).
 
     Returns:
-        The blended stylization, and the highest confidence of any reference, (h, w) in [0, 1].
+        The blended canvas, and the highest confidence of any reference, (h, w) in [0, 1].
     """
     result = references[0].warped
     total: Any = 0
