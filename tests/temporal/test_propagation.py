@@ -203,4 +203,5 @@ def test_previous_frame_is_part_of_the_warm_start(monkeypatch):
     marked = stack_images(make_engine(frame_iterations=0).stylize_shot(frames))
     first, second = ((marked - plain)[t, 26:38, 44 - 2 * t : 56 - 2 * t].mean() for t in (1, 2))
     assert 0.25 * first < second < 0.6 * first
-    assert np.abs(marked - plain)[2, :, 60:].max() == 0
+    # The last columns are new pixels, whose patch search sees the whole tile, with the mark.
+    assert np.abs(marked - plain)[2, :, 60:88].max() == 0
