@@ -105,10 +105,14 @@ def match_patches(
 
     steepness = 2 * max(side / patch_size, 1)  # wider seams would blur large patches
     ramp = torch.hann_window(side + 2, periodic=False)[1:-1] ** steepness
+    grids = {
+        overlap: PatchGrid(angles, mask, math.ceil(side / overlap), generator)
+        for overlap in dict.fromkeys(search.overlaps)
+    }
     matched = image
     for overlap in search.overlaps:
         stop_if_abandoned()
-        grid = PatchGrid(angles, mask, math.ceil(side / overlap), generator)
+        grid = grids[overlap]
         coverage = grid.paste(image.new_ones(1, side**2).expand(len(grid.indices), -1), ramp)
         damping = pick_values(bonus_damping[0, 0], grid.poses.centers).to(device)
         texture = Texture.quantize(matched, key_scale)
@@ -118,4 +122,7 @@ def match_patches(
         best = assign_patches(queries.to(device), targets, transport.potential, damping).cpu()
         patches = sources.align(best, grid.poses).cut(style.get_texture(1), side)
         matched = torch.where(coverage > 0, grid.paste(patches, ramp) / coverage, image)
+        if overlap < search.overlaps[-1]:
+            # Fewer patches average less, and the next pass would copy their excess of contrast.
+            matched = image.lerp(matched, math.sqrt(overlap / search.overlaps[-1]))
     return matched - _LOW_FREQUENCY_WEIGHT * blur(matched - image, _LOW_PASS_PX)
