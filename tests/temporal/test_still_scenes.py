@@ -1,5 +1,7 @@
 """What does not change in the input must not change in the result."""
 
+from unittest.mock import Mock
+
 import cv2
 import numpy as np
 import pytest
@@ -12,6 +14,7 @@ from vidstyle.ops.resize import resize
 from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
 from vidstyle.shots.color_reference import ColorReference
 from vidstyle.shots.noise import measure_noise
+from vidstyle.temporal import driver
 from vidstyle.temporal.driver import Checkpoint, SegmentBounds
 
 PHOTO = resize(read_style(SAMPLES / "photo.jpg"), (72, 128))
@@ -134,3 +137,11 @@ def test_painting_of_another_shot_has_no_effect(index):
     plain = make_engine().stylize_shot(frames)
     painted = make_engine().stylize_shot(frames, paintings={index: frames[0].image})
     np.testing.assert_array_equal(stack_images(plain), stack_images(painted))
+
+
+def test_repeated_frames_are_rendered_once_into_arrays_of_their_own(monkeypatch):
+    monkeypatch.setattr(driver, "render", Mock(wraps=driver.render))
+    frames = to_frames([PHOTO] * 10)
+    images = [result.image for result in make_engine().stylize_shot(frames)]
+    assert driver.render.call_count <= 4  # one per interval, and threads can begin it at once
+    assert not np.shares_memory(images[-1], images[-2])

@@ -153,13 +153,13 @@ class Canvas(NamedTuple):
         if not flow.any():
             return self
         positions, maps = flow_to_positions(flow), np.zeros_like(self.maps)
-        for channel in np.flatnonzero(self.maps.any(axis=(1, 2))):
+        for channel, (source, target) in enumerate(zip(self.maps, maps, strict=True)):
             # Colours must stay sharp, whereas masks must not overshoot.
             mode = cv2.INTER_LINEAR if channel < len(Map) else cv2.INTER_CUBIC
-            source, target = self.maps[channel], maps[channel]
-            cv2.remap(source, positions, None, mode, target, cv2.BORDER_REPLICATE)
-        padding = self.maps[Map.PADDING]
-        cv2.remap(padding, positions, None, cv2.INTER_LINEAR, maps[Map.PADDING], borderValue=1)
+            if channel == Map.PADDING:
+                cv2.remap(source, positions, None, mode, target, borderValue=1)
+            elif source.any():
+                cv2.remap(source, positions, None, mode, target, cv2.BORDER_REPLICATE)
         if oversampled is None:
             return Canvas(warp_array(self.pixels, flow), maps)
         return Canvas(warp_oversampled(oversampled, flow), maps)

@@ -11,7 +11,7 @@ from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import closing
 from dataclasses import dataclass, replace
-from functools import lru_cache, partial
+from functools import cache, lru_cache, partial
 from itertools import chain, dropwhile, islice, takewhile
 from typing import NamedTuple
 
@@ -34,15 +34,15 @@ from vidstyle.temporal.frame_optimizer import FrameOptimizer
 from vidstyle.temporal.intervals import Interval, split_into_intervals
 from vidstyle.temporal.rendering import render
 from vidstyle.temporal.state import Keyframe, PastFrame, PropagationState
-from vidstyle.types import FloatArray, Frame, ImageArray
+from vidstyle.types import AnyArray, FloatArray, Frame, ImageArray
 
 _RENDERED_AHEAD_FRAMES = 2
 """Number of frames that may wait for their rendering while the next frame is stylized."""
 
 _Planned = tuple[Interval, Keyframe | None]
 """An interval, and the interval's stylized keyframe if the method has one."""
-_Unrendered = tuple[FrameAnalysis, PropagationState, bool]
-"""A frame, the state after the frame, and whether the frame is a keyframe."""
+_Unrendered = tuple[FrameAnalysis, Callable[[], AnyArray], PropagationState | None]
+"""A frame, a function that renders the frame's canvas, and the state if the frame is a keyframe."""
 
 
 class Checkpoint(NamedTuple):
@@ -320,7 +320,7 @@ def _stylize_interval(
 ) -> Generator[_Unrendered]:
     """Stylizes an interval, and yields the frames of `interval.shown`.
 
-    Black and repeated frames reuse the latest canvas.
+    Black and repeated frames reuse the latest canvas, and its rendering.
 
     Args:
         state: the state after the previous interval. None at the start of a shot.
@@ -335,19 +335,21 @@ def _stylize_interval(
 
     # Only the long-term loss of Ruder's method keeps a history.
     history = deque(state.history if state else (), max(settings.long_term_distances, default=0))
+    draw = None
     for frame in interval.shown:
         if any(frame is other for other in changed):
-            state = PropagationState(next(stylizations), keyframe)
+            state, draw = PropagationState(next(stylizations), keyframe), None
         assert state is not None  # the first frame of a shot always counts as changed
+        draw = draw or cache(partial(render, state.previous, frame.content))
         if frame.given_keyframe is not None:  # earlier strokes must not replace the user's paint
             history.clear()
         history.append(PastFrame(frame.content.image, state.previous))
-        yield frame, state._replace(history=tuple(history)), frame is last
+        yield frame, draw, state._replace(history=tuple(history)) if frame is last else None
 
 
 def _render(unrendered: _Unrendered) -> StylizedFrame:
     """Returns the output frame, with letterbox and display gain. A keyframe has a checkpoint."""
-    frame, state, is_keyframe = unrendered
-    image = frame.source.restore(render(state.previous, frame.content))
-    checkpoint = Checkpoint(frame.shot, frame.content, state) if is_keyframe else None
+    frame, draw, state = unrendered
+    image = frame.source.restore(draw().copy())  # a caller may edit a frame that is then repeated
+    checkpoint = Checkpoint(frame.shot, frame.content, state) if state else None
     return StylizedFrame(frame.source.original, image, checkpoint)

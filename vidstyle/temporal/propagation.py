@@ -250,10 +250,11 @@ def stylize_keyframe(interval: Interval, start: Keyframe, optimizer: FrameOptimi
     warped, region = copy_paint(frame, warped, restart.region, optimizer.context)
 
     # 3. Optimise those pixels. The temporal loss pulls them towards strokes that are still valid.
-    image = render(warped, frame.content)
-    weight = _MAX_RESTART_TEMPORAL_WEIGHT / max(optimizer.context.settings.temporal_weight, 1)
-    target = TemporalTarget(image, weight * confidence * (1 - restart.outdated))
-    mask = np.ceil(region)
-    warm_start = WarmStart(image, update=mask, reinitialize=mask, targets=[target])
-    optimized = optimizer.optimize(frame, warped, warm_start, plan_keyframe, people)
-    return Keyframe(warped.blend(optimized, region), 1 - restart.deferred, traces * region)
+    if region.any():
+        image, mask = render(warped, frame.content), np.ceil(region)
+        weight = _MAX_RESTART_TEMPORAL_WEIGHT / max(optimizer.context.settings.temporal_weight, 1)
+        target = TemporalTarget(image, weight * confidence * (1 - restart.outdated))
+        warm_start = WarmStart(image, update=mask, reinitialize=mask, targets=[target])
+        optimized = optimizer.optimize(frame, warped, warm_start, plan_keyframe, people)
+        warped = warped.blend(optimized, region)
+    return Keyframe(warped, 1 - restart.deferred, traces * region)
