@@ -19,7 +19,7 @@ from vidstyle.synthesis.scaled_style import ScaledStyle
 UNIFORM_WEIGHTS = torch.ones(1, 1, 1, 1)
 
 
-def match(image, style, style_weights, patch_size):
+def match(image, style, style_weights, patch_size, **search):
     angles = contour_angles(to_array(image, np.float32))
     scaled = ScaledStyle(style, angles.shape, Settings())
     return match_patches(
@@ -30,7 +30,7 @@ def match(image, style, style_weights, patch_size):
         scaled,
         style_weights,
         patch_size,
-        PatchSearch(),
+        PatchSearch(**search),
     )
 
 
@@ -88,3 +88,14 @@ def test_flat_color_gets_texture_without_a_lattice(name, patch_size):
     periodic_part = cells.mean(dim=(0, 1))
     assert texture.std() > 0.003
     assert periodic_part.std(correction=0) < 0.2 * texture.std()
+
+
+def test_sparse_pass_adds_no_contrast():
+    style = to_tensor(resize(read_style(SAMPLES / "style.jpg"), (128, 192)))
+    image = to_tensor(resize(read_style(SAMPLES / "photo.jpg"), (128, 192)))
+    image = image.lerp(style.mean(dim=(2, 3), keepdim=True), 0.7)
+    default, dense = (
+        match(image, style, UNIFORM_WEIGHTS, 6, **search).diff().std()
+        for search in ({}, {"overlaps": (3, 3)})
+    )
+    assert default / dense == pytest.approx(1, abs=0.02)
