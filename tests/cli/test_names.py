@@ -61,7 +61,7 @@ def test_commands_for_windows_are_quoted(monkeypatch):
 
 
 def test_settings_file_still_takes_switches_and_a_schedule_of_several_lines():
-    schedule = '"""\n\t0s: a.jpg,\n\t3s: b.jpg\n"""'
+    schedule = '"""\n\t0s:\ta.jpg\n,\n\t3s: b.jpg\n"""'
     Path("a.toml").write_text(f"preserve_color = true\nloop = true\nstyle_schedule = {schedule}")
     settings = Settings.load("a.toml")
     assert (settings.preserve_color, settings.loop, len(settings.scheduled_paths)) == (1, True, 2)

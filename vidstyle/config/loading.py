@@ -26,8 +26,8 @@ _BACKSLASH_ADVICE = "put a Windows path in single quotes, as in 'C:\\clips\\mask
 """The advice for a path whose backslashes TOML has read as escapes."""
 _DEEP_KEY = re.compile(rf"(\.[ \t]*+[\w\"'-]++[ \t]*+){{{MAX_NESTING}}}")
 """Matches a dotted key of TOML that has too many parts."""
-_SCHEDULE_SPACE = re.compile(r"^\s++(?=\d)|(?<=,)\s+|\s+$")
-"""Matches the white space around the entries of a style schedule."""
+_SCHEDULE_SPACE = re.compile(r"^\s++(?=\d)|(?<!\s)\s*+(,\s*|$)|\d[sf]?\s*+:\s*")
+"""Matches the white space around the times and the entries of a style schedule."""
 
 
 def presets() -> list[str]:
