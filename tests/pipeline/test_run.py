@@ -10,10 +10,11 @@ import weakref
 from pathlib import Path
 from typing import Any
 
+import av
 import numpy as np
 import pytest
 
-from tests.clips import make_clip, read_packets, read_times
+from tests.clips import Extras, make_clip, read_packets, read_times
 from tests.pipeline.helpers import (
     FAST_KEYWORDS,
     FRAMES,
@@ -234,6 +235,15 @@ def test_timestamps_and_audio_are_preserved(style: Path, tmp_path: Path) -> None
     stylize(clip, style, tmp_path / "out.mp4", **FAST_KEYWORDS)
     assert read_times(tmp_path / "out.mp4") == read_times(clip)
     assert read_packets(tmp_path / "out.mp4", "audio") == read_packets(clip, "audio")
+
+
+def test_loop_lasts_as_long_as_its_frames(style: Path, tmp_path: Path) -> None:
+    timing = {"rate": 10, "pts": [5, 6, 7], "audio": "aac", "extras": Extras(audio_seconds=2)}
+    clip = make_clip(tmp_path / "clip.mov", 3, **timing)
+    output = stylize(clip, style, tmp_path / "out.mp4", loop=True, **FAST_KEYWORDS)
+    assert read_times(output)[0] == 0
+    with av.open(output) as container:
+        assert container.duration / av.time_base == pytest.approx(0.3, abs=0.05)
 
 
 def test_image_file_matches_stylizer_and_leaves_no_reference_cycle(

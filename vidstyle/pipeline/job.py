@@ -7,6 +7,7 @@ import os
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from fractions import Fraction
 from pathlib import Path
 from typing import Self
 
@@ -105,7 +106,10 @@ class Job:
 
     def open_source(self) -> Source:
         """Opens the job's input, with the frame range, rate and size of `settings`."""
-        return open_source(self.source, self.settings)
+        source = open_source(self.source, self.settings)
+        if self.settings.loop:  # the picture would stand still at the seam
+            source.info = replace(source.info, audio_lead=Fraction(0), audio_tail=Fraction(0))
+        return source
 
     def override(self, **changes: object) -> Self:
         """Returns a copy of the job with other settings, which are neither parsed nor validated."""
