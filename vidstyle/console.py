@@ -127,7 +127,7 @@ class ProgressMeter(Progress):
         self._name = name if short_name == name else f"{short_name}…"
         self._count("stylizing", 0, max(total - done, 1))
 
-    def report(self, text: str) -> None:
+    def report_reuse(self, text: str) -> None:
         """Prints a line above the bar."""
         print_message(text)
 

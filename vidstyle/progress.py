@@ -56,7 +56,7 @@ class Progress:
     def start(self, source: Path, total: int, done: int) -> None:
         """Called before stylization. An earlier run has completed `done` of `total` frames."""
 
-    def report(self, text: str) -> None:
+    def report_reuse(self, text: str) -> None:
         """Called with a line on the shots of an earlier run that are reused. Logs it as INFO."""
         logger.info("%s", text)
 

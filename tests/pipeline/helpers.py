@@ -184,7 +184,7 @@ class Recorder(Progress):
     def start(self, source: Path, total: int, done: int) -> None:
         self.started.append((total, done))
 
-    def report(self, text: str) -> None:
+    def report_reuse(self, text: str) -> None:
         self.reports.append(text)
 
     def step(self, step: Step) -> None:

@@ -165,12 +165,22 @@ def test_job_that_began_with_dinov2_keeps_its_frames_for_the_model(run, restart)
     with pytest.raises(Interrupted):
         run("resumed", progress=Recorder(stop_after=2))
     restart(has_models=False)
-    with pytest.raises(Interrupted):
-        run("resumed", progress=Recorder(stop_after=2))
+    with pytest.raises(WeightsError, match="this job began with DINOv2"):
+        run("resumed")
     restart(has_models=True)
     progress = Recorder()
     assert read_files(run("resumed", progress=progress)) == read_files(run("whole"))
     assert progress.started[0][1] > 0
+
+
+@pytest.mark.slow
+def test_finished_frames_are_encoded_without_dinov2(run, restart):
+    expected = read_stack(run("kept.mp4", keep_workspace=True, strength=0.5))
+    run("kept.mp4", keep_workspace=True, overwrite=True)
+    restart(has_models=False)
+    again = {"keep_workspace": True, "overwrite": True, "strength": 0.5}
+    assert (read_stack(run("kept.mp4", **again)) == expected).all()
+    assert (read_stack(run("kept.mp4", **again, fresh=True)) != expected).any()
 
 
 @pytest.mark.parametrize("damage", ["truncated", "zeros"])

@@ -25,7 +25,7 @@ from vidstyle.media.masks import MaskSequence
 from vidstyle.media.paintings import Paintings, are_all_styles, find_lender
 from vidstyle.media.source import Source
 from vidstyle.networks.weights import weights_file
-from vidstyle.pipeline.layout import StoredShot, make_key
+from vidstyle.pipeline.layout import DETECTOR_NAME, StoredShot, make_key
 from vidstyle.pipeline.preparation import PreparedJob
 from vidstyle.pipeline.scans import ScannedShot
 from vidstyle.pipeline.segments import closes_loop
@@ -147,7 +147,7 @@ class Fingerprinter:
         values["bit depth"] = str(8 * info.bytes_per_channel)
         if settings.changes_frames(bool(self._job.paintings)):
             values["--model"] = hash_weights(settings.model)[:16]
-            values["detector of people"] = self._job.resolve_detector(settings)
+            values[DETECTOR_NAME] = self._job.resolve_detector(settings)
         if settings.init_image:
             values["--init"] = self._job.style_stamps.find_digest(settings.init_image)[:16]
         if settings.recolor_style:

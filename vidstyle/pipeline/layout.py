@@ -13,6 +13,8 @@ Key = Annotated[str, Field(pattern="^[0-9a-f]{16}$")]
 """A result of `make_key`, which is safe as a part of a file name."""
 ChunkName = Annotated[str, Field(pattern="^[0-9]{7}-[0-9]{7}-[0-9a-f]{8}$")]
 """The name of a chunk's files: the frames that the chunk first held, and a digest of its record."""
+DETECTOR_NAME = "detector of people"
+"""Name under which a fingerprint holds the `PeopleDetector` of the shot."""
 
 
 def make_key(value: object) -> str:

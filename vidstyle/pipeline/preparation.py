@@ -15,6 +15,7 @@ from vidstyle.media.source import RenderFormat, Source, choose_render_format
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.painting_files import find_paintings, list_painting_files
 from vidstyle.pipeline.stamps import InputStamps
+from vidstyle.pipeline.workspace import Workspace
 from vidstyle.types import PeopleDetector
 
 
@@ -31,7 +32,7 @@ class PreparedJob(Job):
     paintings: Paintings = field(compare=False)
     """The user's paintings, whose files may change while the job runs."""
     people_detector: PeopleDetector | None = None
-    """The detector that the head of a cluster has chosen, or None for this machine's choice."""
+    """The detector of the workspace or the head of a cluster. None for this machine's choice."""
     preferred_model: str = "prefer-vgg19"
     """The network that "prefer-vgg19" stands for, if the head of a cluster has chosen it."""
 
@@ -62,8 +63,11 @@ class PreparedJob(Job):
         return source.convert(size, bit_depth), source.convert(output_size, output_depth)
 
 
-def prepare_job(job: Job) -> PreparedJob:
+def prepare_job(job: Job, fresh: bool = False) -> PreparedJob:
     """Returns a job that is ready to run. A job that is already prepared is returned as it is.
+
+    Args:
+        fresh: whether the job ignores its workspace.
 
     Raises:
         UsageError, MediaError: the input cannot be opened, or the output's format is unknown.
@@ -80,8 +84,11 @@ def prepare_job(job: Job) -> PreparedJob:
     is_still, has_paintings = source.info.kind == "image", bool(settings.keyframes)
     bit_depth = find_bit_depth(job.output, settings)
     render = choose_render_format(source.input_size, settings, is_still, has_paintings, bit_depth)
+    # Offline, the hue of skin would stand in for a missing DINOv2, and replace better frames.
+    keeps_dinov2 = not fresh and Workspace(job.workspace_directory).has_used_dinov2()
     return PreparedJob(
         **vars(job),
+        people_detector="dinov2" if keeps_dinov2 else None,
         render_format=render,
         stamps=stamps,
         style_stamps=InputStamps(filter(None, styles)),

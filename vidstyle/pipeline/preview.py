@@ -112,7 +112,8 @@ def preview_shots(jobs: Mapping[str, Job], progress: Progress, overwrite: bool =
 
     shots = {}
     for name, job in jobs.items():
-        whole = prepare_job(job.override(size=None))  # `size` is the tiles', and could move a cut
+        # `size` is the tiles', and could move a cut.
+        whole = prepare_job(job.override(size=None), fresh=True)
         shots[name] = scan_looks(whole, whole.open_sources()[0], None, progress)
     count, tile_size = sum(map(len, shots.values())), _find_tile_size([*jobs.values()])
     check_sheet_size(sheet, count, tile_size)

@@ -107,7 +107,7 @@ def run_job(
     check_workers(workers)
     with record_stage_times(), closing(progress), ExitStack() as stack:
         progress.stage("starting")
-        job = prepare_job(job)
+        job = prepare_job(job, fresh)
         from vidstyle.device import default_torch_state
         from vidstyle.pipeline.job_inputs import JobInputs
         from vidstyle.pipeline.planning import plan_job
@@ -127,7 +127,7 @@ def run_job(
             try:
                 plan = plan_job(job, workspace, keep_workspace, progress)
                 if plan.summary and not (workers or follows_workers):
-                    progress.report(plan.summary)
+                    progress.report_reuse(plan.summary)
                 _complete_chunks(inputs, plan, progress)
                 progress.stage("joining the chunks")
                 plan.chunks.join(inputs.source.times)

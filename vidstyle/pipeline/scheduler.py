@@ -138,7 +138,7 @@ class _Submission:
         """Waits for the tasks, has the remaining chunks encoded, and unlocks the workspace."""
         with self.lock:
             if self._summary:
-                progress.report(self._summary)
+                progress.report_reuse(self._summary)
             if self._tasks and self._wait(progress):
                 self._submit_ready_chunks()
                 self._wait(Progress())

@@ -43,7 +43,7 @@ from vidstyle._version import __version__
 from vidstyle.errors import UsageError, VidstyleError, WorkspaceError
 from vidstyle.paths import delete_spent_file, walk_tree
 from vidstyle.pipeline.disk import list_names, read_file, translate_disk_errors, write_text
-from vidstyle.pipeline.layout import Layout
+from vidstyle.pipeline.layout import DETECTOR_NAME, Layout
 from vidstyle.pipeline.own_files import delete_own_paths
 
 FORMAT = 2
@@ -180,6 +180,13 @@ class Workspace:
         with suppress(ValidationError):
             return Layout.model_validate(read_manifest(self._manifest_file).get("layout"))
         return Layout()
+
+    def has_used_dinov2(self) -> bool:
+        """Returns whether the latest job has found people with DINOv2. Needs no lock."""
+        self.check_ownership()
+        fingerprints = [shot.fingerprint for shot in self.read_layout().shots]
+        fingerprints.append(read_manifest(self._manifest_file))  # the only one of format 1
+        return any(values.get(DETECTOR_NAME) == "dinov2" for values in fingerprints)
 
     def write_layout(self, layout: Layout) -> None:
         """Saves a job's layout, for the job's workers and for the next job."""

@@ -52,7 +52,7 @@ class Task(ProgressMeter):
         if self.is_cancelled:
             raise CancelledError
 
-    def report(self, text: str) -> None:
+    def report_reuse(self, text: str) -> None:
         """Shows what the job reuses."""
         self.stage(text)
 
