@@ -225,7 +225,8 @@ def test_video_matches_cpu_result(device, loss):
 def stylize_person(device, case):
     """Stylizes a portrait that enters a pan, at a size at which the network is pruned."""
     interval = 1 if case == "all pixels" else 2
-    engine = make_engine(device=device, working_size=48, keyframe_interval=interval)
+    # With the default seed, two patches tie within the rounding error.
+    engine = make_engine(device=device, working_size=48, keyframe_interval=interval, seed=1)
     portrait = resize(read_image(report.SAMPLES / "face.jpg"), (80, 80))
     wall = random_blocks(0, (80, 24))
     images = [np.hstack([wall, portrait])[:, 8 * t : 8 * t + 80] for t in range(4)]
