@@ -11,8 +11,8 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from tests.pipeline.format_1.write import CASES, CLIP, DIRECTORY, SETTINGS, STYLE
 from tests.pipeline.helpers import Interrupted, Recorder, make_style, read_stack, write_png
+from tests.pipeline.workspaces.write import CASES, CLIP, DIRECTORY, FORMATS, SETTINGS, STYLE
 from vidstyle import UsageError, stylize
 from vidstyle.media.images import read_image
 
@@ -20,10 +20,11 @@ ROOT = Path(__file__).parents[2]
 FRAME_COUNT = 12
 
 pytestmark = pytest.mark.usefixtures("real_hub")  # a workspace has a digest of the weights' file
+every_format = pytest.mark.parametrize("number", FORMATS.values())
 
 
-def unpack(case, directory):
-    shutil.unpack_archive(DIRECTORY / f"{case}.zip", directory)
+def unpack(case, directory, number=1):
+    shutil.unpack_archive(DIRECTORY / f"{case}-{number}.zip", directory)
     return directory / "out.mp4.vidstyle"
 
 
@@ -40,9 +41,10 @@ def run(case, directory, style=ROOT / STYLE, progress=None, **changes):
     return progress
 
 
+@every_format
 @pytest.mark.parametrize("case", ["kept", "painted"])
-def test_kept_workspace_needs_no_stylization(case, tmp_path):
-    workspace = unpack(case, tmp_path)
+def test_kept_workspace_needs_no_stylization(case, number, tmp_path):
+    workspace = unpack(case, tmp_path, number)
     frames = read_frames(workspace)
     recorder = run(case, tmp_path, strength=0.9)
     assert recorder.reports == ["Reusing 2 of 2 shots (12 of 12 frames)."]
@@ -51,11 +53,21 @@ def test_kept_workspace_needs_no_stylization(case, tmp_path):
     assert frames.total() == len(read_stack(tmp_path / "out.mp4")) == FRAME_COUNT
 
 
-def test_encoded_chunk_whose_frames_are_deleted_is_reused(tmp_path):
-    (chunk,) = unpack("encoded", tmp_path).glob("chunks/*.mp4")
-    expected = read_stack(chunk)
+@every_format
+def test_encoded_chunk_whose_frames_are_deleted_is_reused(number, tmp_path):
+    chunks = unpack("encoded", tmp_path, number).glob("chunks/*.mp4")
+    expected = np.concatenate([*map(read_stack, sorted(chunks))])
     assert not run("encoded", tmp_path).frames
     np.testing.assert_array_equal(read_stack(tmp_path / "out.mp4"), expected)
+
+
+@every_format
+def test_interrupted_job_keeps_its_frames(number, tmp_path):
+    workspace = unpack("interrupted", tmp_path, number)
+    frames = read_frames(workspace)
+    assert frames
+    run("interrupted", tmp_path, keep_workspace=True)
+    assert frames <= read_frames(workspace)
 
 
 def test_interrupted_shot_goes_on_from_its_last_frame(tmp_path):

@@ -1,8 +1,8 @@
-"""Writes the workspaces of format 1 that `test_migration.py` opens.
+"""Writes the workspaces that `test_migration.py` opens, in the format of one release.
 
-Run this in the repository, with a checkout of commit 3ff18b91:
+Run this in the repository, with a checkout of the format's commit from docs/stability.md:
 
-    PYTHONPATH=CHECKOUT python -P tests/pipeline/format_1/write.py
+    PYTHONPATH=CHECKOUT python -P tests/pipeline/workspaces/write.py
 """
 
 import shutil
@@ -26,6 +26,8 @@ CASES = {
     },
 }
 """Name of a workspace → its further arguments."""
+FORMATS = {"1.7.0": 1, "1.8.0": 2}
+"""The first release of each format → the format."""
 
 
 class Interrupter(vidstyle.Progress):
@@ -42,11 +44,12 @@ class Interrupter(vidstyle.Progress):
 
 
 if __name__ == "__main__":
-    assert vidstyle.__version__ == "1.7.0"
+    number = FORMATS[vidstyle.__version__]
     for case, arguments in CASES.items():
         with TemporaryDirectory() as directory:
             output, progress = Path(directory, "out.mp4"), Interrupter(case)
             with suppress(KeyboardInterrupt):
                 vidstyle.stylize(CLIP, STYLE, output, progress=progress, **SETTINGS, **arguments)
             Path(directory, "out.mp4.vidstyle/owner").write_text("1 on localhost")
-            shutil.make_archive(str(DIRECTORY / case), "zip", directory, "out.mp4.vidstyle")
+            archive = DIRECTORY / f"{case}-{number}"
+            shutil.make_archive(str(archive), "zip", directory, "out.mp4.vidstyle")
