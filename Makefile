@@ -6,7 +6,7 @@ PYTHON ?= python3
 # so only an argument of make replaces a complete installation.
 IS_NAMED := $(filter command $(if $(wildcard $(VENV)/.installed),,environment),$(origin PYTHON))
 CHOSEN := $(if $(IS_NAMED),$(PYTHON),$(if $(realpath $(VENV)/bin/python),$(VENV)/bin/python,$(PYTHON)))
-WINDOWS_ADVICE := make cannot use a Python for Windows; follow the section Windows of docs/recipes.md
+WINDOWS_ADVICE := make cannot use a Python for Windows; follow the section Windows of docs/install.md
 IDENTIFY := -c 'import os, sys; print(sys.version, os.path.realpath(sys.base_prefix))'
 INSTALL := $(VENV)/bin/python -m pip install --quiet --no-compile --only-binary :all: \
 	--constraint constraints.txt --editable

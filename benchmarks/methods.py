@@ -1,4 +1,4 @@
-"""Prints the comparison of the methods in docs/performance.md: `python -m benchmarks.methods`.
+"""Prints the comparison of the methods in docs/consistency.md: `python -m benchmarks.methods`.
 
 Each stylizes the same 73 frames of the cockatoo at 256×144, with its own step counts. `ruder` takes
 most of the time. `benchmarks.metrics` defines the figures, which are measured before compression.

@@ -42,9 +42,19 @@ NAVIGATION = """
 ```{toctree}
 :hidden:
 :caption: Guide
+docs/install
 docs/gallery
 docs/presets
-docs/recipes
+docs/colors
+docs/videos
+docs/revising
+docs/transitions
+docs/masks
+docs/keyframes
+docs/batches
+docs/delivery
+docs/studio
+docs/servers
 docs/api
 docs/building-blocks
 integrations/comfyui/README
@@ -54,6 +64,7 @@ integrations/comfyui/README
 :caption: Reference
 docs/options
 docs/files
+docs/workspace
 docs/limits
 docs/reference
 docs/stability
@@ -61,6 +72,7 @@ docs/how-it-works
 docs/experiments
 docs/people
 docs/performance
+docs/consistency
 docs/limitations
 docs/alternatives
 ```
@@ -68,6 +80,7 @@ docs/alternatives
 :hidden:
 :caption: Project
 docs/architecture
+docs/rules
 benchmarks/README
 CONTRIBUTING
 CHANGELOG

@@ -19,7 +19,7 @@ defaults. Repeated presets apply in order: `--preset draft --preset bold` is a b
 Every boolean setting has a negation: `--no-loop` turns off `loop = true` from a preset or a file.
 For the flags that are not settings, such as `--batch`, `--format` and `--workers`, run
 `vidstyle --help-all`.
-`--preview` compares presets, or [a directory of styles](recipes.md#choosing-a-style), on one frame.
+`--preview` compares presets, or [a directory of styles](presets.md#choosing-a-style), on one frame.
 A flag that cannot act, such as `--loop` for a photo, gets a warning; a value from a preset or a
 file does not. A setting that is marked as not [stable](stability.md) can change in any release.
 """

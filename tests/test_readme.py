@@ -32,6 +32,13 @@ HARDWARE_FLAGS = {"--workers", "--device"}
 """Flags that need a cluster or a GPU."""
 MIN_CHANGE_GREY_LEVELS = 5
 """Mean difference from the input, in 8-bit grey levels, that counts as stylized."""
+PAGES = [page.relative_to(ROOT) for page in sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/*.md")])]
+PAGES_WITH_SMALL_JOBS = [
+    page.as_posix()
+    for page in PAGES
+    if page.stem not in ("consistency", "experiments", "gallery")
+    and re.search(r"\nvidstyle \S+[./]\w* ", (ROOT / page).read_text(encoding="utf-8"))
+]
 
 
 def documented_commands(page):
@@ -71,6 +78,7 @@ INPUTS = {
     "frames/0.png": lambda path: write_rgb(path, moving(0)),
     "frames/1.png": lambda path: write_rgb(path, moving(1)),
     "keyframes/frame_000000.png": lambda path: write_rgb(path, 255 - moving(0)),
+    "looks.toml": lambda path: path.write_text('[[shots]]\nat = "0f"\nstyle_weight = 2'),
     "mask.png": lambda path: write_rgb(path, moving(0)),
     "painted/frame_000000_styled.png": lambda path: write_rgb(path, 255 - moving(0)),
     "photo.jpg": lambda path: write_rgb(path, moving(0)),
@@ -134,7 +142,7 @@ def check_outputs(argv):
     assert result.std(axis=(1, 2)).min() > 0, argv
 
 
-@pytest.mark.parametrize("page", ["README.md", "docs/presets.md", "docs/recipes.md"])
+@pytest.mark.parametrize("page", PAGES_WITH_SMALL_JOBS)
 def test_every_command_on_a_page_runs(page, inputs, tmp_path, monkeypatch, sam, detector):
     for number, argv in enumerate(documented_commands(page)):
         monkeypatch.chdir(shutil.copytree(inputs, tmp_path / f"{number}"))
@@ -168,11 +176,11 @@ def test_recipe_puts_the_subject_on_a_transparent_background(
     write_style(Path("style.jpg"))
     Path("fast.toml").write_text(FAST_SETTINGS)
 
-    page = (ROOT / "docs" / "recipes.md").read_text(encoding="utf-8")
-    recipe = page.partition("### A transparent background")[2]
+    page = (ROOT / "docs" / "masks.md").read_text(encoding="utf-8")
+    recipe = page.partition("## A transparent background")[2]
     assert mask_input in recipe
     stylize, merge = re.search("```bash\n(.*)\n(.*)", recipe).groups()
-    assert cli.main([*shlex.split(stylize)[1:], *FAST_FLAGS]) == 0
+    assert cli.main([*shlex.split(stylize, comments=True)[1:], *FAST_FLAGS]) == 0
     merge = merge.replace("-i mask.mp4", mask_input.replace("25", rate))
     subprocess.run(shlex.split(merge), check=True)
 
@@ -235,3 +243,11 @@ def test_links_point_to_existing_files():
     for page in (page for name in directories for page in ROOT.glob(f"{name}[!.]*.md")):
         for target in re.findall(r"\]\((?!http)([^)#]+)", page.read_text(encoding="utf-8")):
             assert (page.parent / target).exists(), f"{page.name}: {target}"
+
+
+def test_pages_are_short_and_listed_in_the_readme():
+    table = (ROOT / "README.md").read_text(encoding="utf-8").rpartition("\n## ")[2]
+    for page in PAGES:
+        words = (ROOT / page).read_text(encoding="utf-8").split()
+        assert len(words) <= 1800 or page.stem == "options", page
+        assert f"]({page.as_posix()})" in table or page.stem == "README", page

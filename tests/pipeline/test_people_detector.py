@@ -134,7 +134,7 @@ def test_advice_to_delete_names_a_linked_file(restart, tmp_path):
 @pytest.mark.skipif(not shutil.which("cp"), reason="needs the cp command")
 def test_advice_to_copy_works_with_a_linked_file(restart, tmp_path):
     directory, _ = link_model(tmp_path / "other", weights.download_dinov2().read_bytes())
-    page = (SAMPLES.parent / "docs" / "recipes.md").read_text("utf-8")
+    page = (SAMPLES.parent / "docs" / "install.md").read_text("utf-8")
     (command,) = re.findall(r"`(cp -\w+)`", page)
     subprocess.run([*command.split(), directory, tmp_path], check=True)
     shutil.rmtree(tmp_path / "other")

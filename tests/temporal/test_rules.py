@@ -1,4 +1,4 @@
-"""The inputs for whose sake a rule exists; see "Rules and their reasons" in how-it-works.md."""
+"""The inputs for whose sake a rule exists; see docs/rules.md."""
 
 import cv2
 import numpy as np

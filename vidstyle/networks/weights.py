@@ -157,7 +157,7 @@ def _download(model: str) -> Path:
 
 def download_dinov2() -> Path:
     """Returns the file of DINOv2-S in the Hugging Face cache. Raises WeightsError on failure."""
-    alternative = 'copy the model from another machine (see "Models" in docs/recipes.md)'
+    alternative = 'copy the model from another machine (see "Models" in docs/install.md)'
     return download_model("DINOv2", *HUB_DINOV2, alternative)
 
 

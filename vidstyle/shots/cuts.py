@@ -43,8 +43,7 @@ _MAX_CUT_CORRELATION = 0.25
 different shots reach at most 0.18."""
 _MIN_CORRELATION_RATIO = 2.5
 """Factor by which the mean correlation of the neighbouring pairs of frames must exceed the
-correlation across a cut. With a lower factor, fast action gives false cuts. See
-docs/performance.md."""
+correlation across a cut. With a lower factor, fast action gives false cuts."""
 _MAX_CUT_UNCHANGED_FRACTION = 0.9
 """Largest fraction of thumbnail pixels that may stay unchanged across a cut. If more pixels stay,
 the background is still there, as when a subject enters a black stage."""
