@@ -65,7 +65,7 @@ def configure_hub(patch: pytest.MonkeyPatch, cache: str, offline: bool) -> None:
 def offline_hub(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str, bool]]:
     """Goes offline, with a temporary cache that has only the default models, VGG-16 and DINOv2.
 
-    Both come from the user's cache, into which they are downloaded once (0.7 GB).
+    Both come from the user's cache, into which they are downloaded once (0.6 GB).
     If that is impossible, only the tests that load a model fail.
     Yields the user's cache directory and offline mode.
     """

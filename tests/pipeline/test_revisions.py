@@ -1,7 +1,5 @@
 """A job stylizes only the shots that its workspace lacks, and equals a fresh job."""
 
-import sys
-
 import numpy as np
 import pytest
 
@@ -138,12 +136,7 @@ def test_kept_workspace_holds_only_the_current_shots(film):
     assert list_files(film.workspace) == list_files(film.directory / "fresh.mkv.vidstyle")
 
 
-UNSTEADY_X265 = pytest.mark.xfail(
-    sys.platform == "win32", reason="under Wine, two runs of x265 can differ", strict=False
-)
-
-
-@pytest.mark.parametrize("codec", ["h264", pytest.param("hevc", marks=UNSTEADY_X265)])
+@pytest.mark.parametrize("codec", ["h264", "hevc"])
 def test_chunks_of_short_shots_join_after_a_new_edit(film, codec):
     film.run(codec=codec)
     film.edit("bca")

@@ -47,8 +47,9 @@ CONTAINERS = {
 """FFmpeg's container format and the default encoder for each suffix of a video output."""
 _MIN_REORDERED_FRAMES = 3
 """Fewest frames that an encoder can reorder. For fewer, x265 gives invalid decoding timestamps."""
-_MIN_X265_CUTREE_WIDTH_PX = 64
-"""Smallest frame width for x265's adaptive quantisation, which corrupts memory in narrow frames."""
+_X265_BLOCK_PX = 64
+"""Side of x265's largest block. In a frame that is no wider or no higher, adaptive quantisation can
+corrupt memory, and weighted prediction can give other bytes in each run."""
 _ENCODER_OPTIONS: dict[str, dict[str, str]] = {
     # At these CRFs, strokes are intact at full size. With x264, fine texture softens from 26 on.
     # x264's mbtree makes stylized videos larger and non-deterministic. `stitchable` and `info`
@@ -265,8 +266,8 @@ def _add_encoder(
     context.color_primaries = context.color_trc = BT709
     if codec == "libx265":
         context.codec_tag = "hvc1"  # required by Apple's players
-        if context.width < _MIN_X265_CUTREE_WIDTH_PX:
-            context.options["x265-params"] += ":aq-mode=0:cutree=0"
+        if min(context.width, context.height) <= _X265_BLOCK_PX:
+            context.options["x265-params"] += ":aq-mode=0:cutree=0:weightp=0"
     if not allows_reordering(info):
         context.max_b_frames = 0
     context.thread_type = "AUTO"
