@@ -10,7 +10,7 @@ from PIL.ExifTags import IFD, Base
 from tests.clips import Extras, make_clip, quadrants, read_packets
 from tests.media.helpers import convert
 from vidstyle.media.images import write_image
-from vidstyle.media.privacy import has_position
+from vidstyle.media.privacy import filter_tags, has_position
 
 POSITIONS = [
     "F/2.8, SS 100, ISO 100, GPS (1.2345, 54.3210, 19), D 2.1m",
@@ -94,6 +94,12 @@ def test_tags_are_copied_by_a_list(tmp_path, target):
     assert not [word for word in (b"SECRET", b"54.321", b"54321") if word in data]
     with av.open(str(output)) as container:
         assert {*public.values()} <= {*container.metadata.values()}
+
+
+def test_year_of_a_title_is_no_serial_number():
+    titles = ["Serial 2024", "The Serial (1980), part 2"]
+    numbers = ["Serial 20245", "Serial 2024-117", "Serial: 2024", "Serial no 2024", "S/N 2024"]
+    assert [text for text in titles + numbers if filter_tags({"title": text})] == titles
 
 
 def test_only_fonts_stay_attached(tmp_path):

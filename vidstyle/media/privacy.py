@@ -56,7 +56,9 @@ _POSITION = re.compile(
 )
 """Pattern of geographic coordinates in a text."""
 _SERIAL_NUMBER = re.compile(
-    r"(serial[ _]?(number|no)?|\bs/?n\b)\W{0,3}[a-z]*\d\w{3}", re.IGNORECASE
+    r"""(?!serial[\s(]+(19|20)\d\d(?![\w/-]))  # a title with its year
+    (serial[ _]?(number|no)?|\bs/?n\b)\W{0,3}[a-z]*\d\w{3}""",
+    re.IGNORECASE | re.VERBOSE,
 )
 """Pattern of a labelled serial number in a text."""
 
