@@ -87,6 +87,13 @@ def test_changed_setting_is_named(film):
     assert report == "Reusing 0 of 2 shots (0 of 6 frames); changed in the rest: --style-scale."
 
 
+def test_change_to_and_from_the_footage_names_only_the_style(film):
+    film.run()
+    for shots in [{"at": "4f", "style": "none"}], []:
+        (report,) = film.run(shots=shots).reports
+        assert report == "Reusing 1 of 2 shots (3 of 6 frames); changed in the rest: style."
+
+
 def test_mask_that_is_saved_again_costs_its_shot(film):
     masks = film.directory / "masks"
     masks.mkdir()

@@ -63,6 +63,11 @@ def list_look_values(settings: Settings, affects_frames: bool) -> dict[str, str]
     }
 
 
+def stays_as_filmed(fingerprint: dict[str, str]) -> bool:
+    """Returns whether a fingerprint is that of a shot without any paint."""
+    return fingerprint.keys() <= {*_FILMED_NAMES}
+
+
 def _keeps_border(paintings: Paintings, path: Path) -> bool:
     """Returns whether a style has a plain border, which stays since the style is a painting."""
     style = read_style(path)

@@ -11,7 +11,7 @@ from vidstyle.media.images import atomic_write
 from vidstyle.pipeline.chunk_records import describe_encoding, divide_into_chunks
 from vidstyle.pipeline.chunks import ChunkStore
 from vidstyle.pipeline.disk import list_names, translate_disk_errors
-from vidstyle.pipeline.fingerprint import FRAMES_NAME, Fingerprinter
+from vidstyle.pipeline.fingerprint import FRAMES_NAME, Fingerprinter, stays_as_filmed
 from vidstyle.pipeline.frame_store import FrameStore
 from vidstyle.pipeline.layout import Layout, StoredShot, make_key
 from vidstyle.pipeline.migration import migrate
@@ -128,6 +128,8 @@ def _list_changes(shot: StoredShot, layout: Layout, earlier: Layout) -> set[str]
     if not versions:
         return {FRAMES_NAME} if earlier.shots else set()
     other = min(versions, key=lambda other: len(compare(shot.fingerprint, other.fingerprint)))
+    if stays_as_filmed(shot.fingerprint) != stays_as_filmed(other.fingerprint):
+        return {"style"}  # one of the two lists no settings, changed or not
     return compare(shot.fingerprint, other.fingerprint) or (
         # The frames were deleted once they were encoded.
         compare(shot.finishing | layout.encoding, other.finishing | earlier.encoding)
