@@ -13,6 +13,7 @@ from vidstyle import Stylizer
 from vidstyle.media.images import read_style
 from vidstyle.ops.resize import resize
 from vidstyle.subjects import captions
+from vidstyle.temporal import frame_optimizer
 
 PHOTO = read_style(SAMPLES / "photo.jpg")
 """A pagoda behind foliage."""
@@ -85,6 +86,16 @@ def test_title_is_kept_or_painted_as_a_whole(text):
         kept_fractions.append(round(find_captions(image)[letters].mean(), 1))
     assert kept_fractions[0] == 1
     assert set(kept_fractions) == {0, 1}
+
+
+def test_large_caption_that_something_touches_does_not_become_a_title():
+    plain, letters = add_caption(make_ground((180, 320)), COLORS["white"], "Summer Holiday", 0.125)
+    rows, columns = np.nonzero(letters)
+    row, column = rows.max(), columns[rows.argmax()]
+    touched = cv2.line(plain.copy(), (column, row), (column, row + 6), COLORS["white"], 2)
+    assert not find_captions(touched).any()
+    assert find_captions(touched, plain, touched)[letters].mean() > 0.97
+    assert not find_captions(touched, plain, *[touched] * 6).any()
 
 
 def test_caption_below_a_title_is_kept():
@@ -201,6 +212,27 @@ def test_short_word_is_copied_like_the_words_around_it(position):
     for frame, letters, result in zip(frames, masks, stylizer.video(frames), strict=True):
         near = cv2.dilate(np.uint8(letters), np.ones((5, 5))) > 0
         assert np.abs(result[near] - frame[near].astype(int)).mean() < 12
+
+
+@pytest.mark.parametrize("kind", ["city lights", "subtitle", "caption that fades too"])
+def test_dim_light_neither_makes_nor_hides_a_caption(kind, monkeypatch):
+    """The lights have the shapes of letters, but are uneven unless they are clipped."""
+    scene = resize(PHOTO, (144, 256)) // 3 + 40
+    letters = add_caption(scene, COLORS["white"], "Boil the water now", 0.11)[1][..., None]
+    uneven = np.random.default_rng(0).integers(110, 256, letters.shape)
+    frames = []
+    for position, gain in enumerate(np.linspace(1, 0.3, 9)):
+        level = {"city lights": uneven, "subtitle": 255, "caption that fades too": 255 * gain}[kind]
+        frames.append(np.uint8(np.where(letters, level, gain * np.roll(scene, position, axis=1))))
+    copied, copy = {}, frame_optimizer._copy_captions
+
+    def record(image, frame, mask):
+        copied[frame.source.position] = mask is not None
+        return copy(image, frame, mask)
+
+    monkeypatch.setattr(frame_optimizer, "_copy_captions", record)
+    list(Stylizer(SAMPLES / "style.jpg", frame_iterations=0, **FAST_KEYWORDS).video(frames))
+    assert copied[0] == copied[8] == (kind != "city lights")
 
 
 @pytest.mark.slow

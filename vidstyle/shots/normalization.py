@@ -56,6 +56,17 @@ class NormalizedFrame(Frame):
         return self.original.rgb[self.active_area]
 
     @property
+    def unclipped(self) -> ImageUint8:
+        """The active area, (H, W, 3), brightened towards full light until its peak is white.
+
+        Lamps and subtitles do not dim with the scene, so `image` clips them to flat shapes.
+        """
+        if self.noise_gain <= 1:
+            return self.filmed
+        factor = min(self.noise_gain, 255 / max(int(self.filmed.max()), 1))
+        return np.asarray(cv2.convertScaleAbs(self.filmed, alpha=factor), np.uint8)
+
+    @property
     def is_black(self) -> bool:
         """Whether the frame shows nothing, and is copied instead of stylized."""
         return not self.opacity

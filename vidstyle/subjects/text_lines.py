@@ -162,9 +162,9 @@ def find_lines(
                 rejected.append(line)
     lines += [x for x in rejected if any(x.is_alike(line) and x.adjoins(line) for line in lines)]
 
-    # A title has short letters too. An outline, a shadow and the gaps between letters form lines.
-    titles = [x for x in lines if x.height > _HEIGHT_FRACTIONS[1] * max(brightness.shape)]
+    titles = _select_titles(lines, known, _HEIGHT_FRACTIONS[1] * max(brightness.shape))
 
+    # A title has short letters too. An outline, a shadow and the gaps between letters form lines.
     def is_hidden(line: TextLine) -> bool:
         longer = [x for x in lines + rejected if x.length > _MAX_SIZE_RATIO * line.length]
         light = [x for x in lines if line.is_dark and _MAX_SIZE_RATIO * x.length >= line.length]
@@ -172,6 +172,16 @@ def find_lines(
         return any(map(line.is_within, titles + opposite))
 
     return [line for line in lines if not is_hidden(line)]
+
+
+def _select_titles(
+    lines: Sequence[TextLine], known: Sequence[TextLine], max_height: float
+) -> list[TextLine]:
+    """Returns the lines that exceed `max_height` pixels, unless they do not in a nearby frame."""
+    # A light object that touches a large caption makes it taller for a moment.
+    captions = [line for line in known if line.height <= max_height]
+    tall = [line for line in lines if line.height > max_height]
+    return [x for x in tall if not any(x.is_alike(y) and x.is_within(y) for y in captions)]
 
 
 def _merge_bands(lines: Sequence[TextLine], row_count: int) -> list[slice]:

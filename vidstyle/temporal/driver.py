@@ -233,7 +233,7 @@ def _analyze_frames(
                 later = upcoming.popleft()
                 is_due = later.position >= captions.next_position
                 if is_due and frame.stylizer.settings.keeps_subjects:
-                    captions = captions.follow(later.position, later.rgb)
+                    captions = captions.follow(later.position, later.unclipped)
             yield frame._replace(shot=frame.shot._replace(captions=captions))
 
 
