@@ -1,4 +1,4 @@
-# Dependencies are installed into .venv automatically. To choose a Python: make demo PYTHON=python3.12
+# Dependencies are installed into .venv automatically. To choose a Python: make demo PYTHON=python3.14
 
 VENV := .venv
 PYTHON ?= python3
@@ -11,8 +11,7 @@ IDENTIFY := -c 'import os, sys; print(sys.version, os.path.realpath(sys.base_pre
 INSTALL := $(VENV)/bin/python -m pip install --quiet --no-compile --only-binary :all: \
 	--constraint constraints.txt --editable
 NEWEST := .venv-newest
-UPGRADE := $(NEWEST)/bin/pip install --quiet --no-compile --upgrade --upgrade-strategy eager \
-	--constraint $(NEWEST)/kept.txt --editable
+INSTALL_NEWEST := $(NEWEST)/bin/pip install --quiet --no-compile --prefer-binary --editable
 PYTEST := bin/python -m pytest -n 2 --dist loadfile --no-loadscope-reorder --max-worker-restart 0
 
 # Many containers set this, which makes every process spend seconds recompiling torch.
@@ -30,12 +29,10 @@ test-all: $(VENV)/.installed-dev
 	$(VENV)/$(PYTEST)
 
 # The fast tests with the newest version of every dependency and extra, as a user gets them.
-# If PYTHON has torch and torchvision, those are kept, which spares the download of CUDA.
 test-newest:
-	$(PYTHON) -m venv --clear --system-site-packages $(NEWEST)
-	$(NEWEST)/bin/pip list --format freeze | sed -nE '/^torch(vision)?==/p' > $(NEWEST)/kept.txt
-	$(UPGRADE) '.[docs,heic,raft,studio,test]'
-	$(UPGRADE) '.[cluster]' || echo "Going on without Ray, which is often late for a new Python."
+	$(PYTHON) -m venv --clear $(NEWEST)
+	$(INSTALL_NEWEST) '.[docs,heic,raft,studio,test]'
+	$(INSTALL_NEWEST) '.[cluster]' || echo "Going on without Ray, which is often late for a new Python."
 	$(NEWEST)/bin/vidstyle --version
 	$(NEWEST)/$(PYTEST) -m "not slow"
 

@@ -8,7 +8,7 @@ import platform
 import sys
 import sysconfig
 
-PYTHON_VERSIONS = "3.11", "3.12", "3.13", "3.14", "3.15"
+PYTHON_VERSIONS = "3.14", "3.15"
 MIN_MACOS_VERSION = 14
 MIN_GLIBC_VERSION = 2, 28
 
@@ -44,7 +44,7 @@ def find_python_problem():
     if name != "CPython" or version not in PYTHON_VERSIONS:
         return (
             f"{sys.executable} is {name} {version}; use a standard Python "
-            f"{PYTHON_VERSIONS[0]} to {PYTHON_VERSIONS[-1]}, as in: make demo PYTHON=python3.13"
+            f"{' or '.join(PYTHON_VERSIONS)}, as in: make demo PYTHON=python{PYTHON_VERSIONS[-1]}"
         )
     if importlib.util.find_spec("ensurepip") is None:
         return f"{sys.executable} lacks ensurepip; install the package python{version}-venv"

@@ -5,8 +5,6 @@
 Each row has the default result, then the result with one addition turned off.
 """
 
-from __future__ import annotations
-
 import argparse
 from pathlib import Path
 

@@ -18,8 +18,6 @@ photograph or a smear gives less than 1.
 The sheet shows the first frame and the late frames at full size, with the still images on top.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Sequence
 from itertools import islice

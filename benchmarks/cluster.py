@@ -7,8 +7,6 @@ are connected by one bridge, which has no route to any other network. The nodes 
 cores and file system, so the script tests recovery from a failure and says nothing about speed.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

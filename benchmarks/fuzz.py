@@ -7,8 +7,6 @@ files. Cases run in forked processes, with a style weight of 0 so that no networ
 depends only on its number. The exit code is 1 if any case fails. It needs Linux.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import faulthandler

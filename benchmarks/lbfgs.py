@@ -3,8 +3,6 @@
 Prints the lowest loss after equal numbers of evaluations, relative to that of the photo.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 

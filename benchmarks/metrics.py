@@ -35,8 +35,6 @@ Stroke energy is the mean local RMS of the detail that the source's detail does 
 subject that turns into a photograph between keyframes scores near 0.
 """
 
-from __future__ import annotations
-
 import argparse
 import re
 import sys
@@ -144,7 +142,9 @@ class ShotChange:
     def add(self, pair: Pair) -> None:
         """Adds the next frame of the shot."""
         self.steps += 1
-        self.sums += [change.mean(axis=2) for change in map(cv2.absdiff, pair, self._previous)]
+        self.sums += [
+            change.mean(axis=2) for change in map(cv2.absdiff, pair, self._previous, strict=True)
+        ]
         self._previous = pair
         self._lowest = np.minimum(self._lowest, pair[0])
         self._highest = np.maximum(self._highest, pair[0])

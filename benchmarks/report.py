@@ -9,8 +9,6 @@ stylizes a clip with each preset, in a process of its own. Other flags, such as 
 ones. Stages overlap, so their times can exceed the total. The exit code is 1 if a result differs.
 """
 
-from __future__ import annotations
-
 import argparse
 import io
 import multiprocessing

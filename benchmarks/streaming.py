@@ -5,8 +5,6 @@
 The job runs in a new process, whose directory is sampled ten times a second.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import time

@@ -6,8 +6,6 @@ Each caption gives the cost and the band-pass contrast relative to the style ima
 1, 2, 4 and 8 pixels. A ratio of 1 matches the style.
 """
 
-from __future__ import annotations
-
 import argparse
 import time
 from fractions import Fraction

@@ -9,8 +9,6 @@ The reference is slow, so its masks are kept: `--make-reference` writes them to 
 can be interrupted. Only frames with a reference are compared.
 """
 
-from __future__ import annotations
-
 import argparse
 import tempfile
 import time

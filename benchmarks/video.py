@@ -5,8 +5,6 @@
 Each caption gives the temporal consistency as defined in `metrics.py`.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Callable, Iterator
 from fractions import Fraction

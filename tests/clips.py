@@ -1,7 +1,5 @@
 """Synthetic test clips, and video readers that are independent of vidstyle."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from fractions import Fraction
 from pathlib import Path

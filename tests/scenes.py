@@ -3,8 +3,6 @@
 The camera moves over a background image, and a textured disc moves in front of it.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import cached_property, lru_cache
 

@@ -74,5 +74,5 @@ def test_thread_count_is_limited_by_omp_num_threads(monkeypatch):
 @pytest.mark.parametrize(("cores", "threads"), [(3, 3), (4, 4), (5, 4), (64, 4)])
 def test_pools_stop_growing_at_four_cores(cores, threads, monkeypatch):
     monkeypatch.delenv("OMP_NUM_THREADS")
-    monkeypatch.setattr("os.sched_getaffinity", lambda _: range(cores), raising=False)
+    monkeypatch.setattr("os.process_cpu_count", lambda: cores)
     assert thread_count() == threads

@@ -17,7 +17,7 @@ LINUX = {
     "platform.machine": "x86_64",
     "platform.libc_ver": ("glibc", "2.28"),
     "platform.python_implementation": "CPython",
-    "platform.python_version_tuple": ("3", "11", "0"),
+    "platform.python_version_tuple": ("3", "14", "0"),
     "sysconfig.get_config_var": None,
     "sysconfig.get_platform": "linux-x86_64",
 }
@@ -34,7 +34,7 @@ def check_platform(answers):
 
 
 @pytest.mark.parametrize("system", [LINUX, {"platform.machine": "aarch64"}, MAC, WINDOWS])
-@pytest.mark.parametrize("minor", ["11", "15"])
+@pytest.mark.parametrize("minor", ["14", "15"])
 def test_supported_platform_is_accepted(system, minor):
     check_platform(system | {"platform.python_version_tuple": ("3", minor, "0")})
 
@@ -42,10 +42,10 @@ def test_supported_platform_is_accepted(system, minor):
 @pytest.mark.parametrize(
     ("answers", "message"),
     [
-        ({"platform.python_version_tuple": ("3", "10", "9")}, "CPython 3.10;.*PYTHON="),
+        ({"platform.python_version_tuple": ("3", "13", "9")}, "CPython 3.13;.*PYTHON="),
         ({"platform.python_version_tuple": ("3", "16", "0")}, "CPython 3.16;.*PYTHON="),
         ({"platform.python_implementation": "PyPy"}, "PyPy"),
-        ({"importlib.util.find_spec": None}, "python3.11-venv"),
+        ({"importlib.util.find_spec": None}, "python3.14-venv"),
         ({"sysconfig.get_config_var": 1}, "free-threaded"),
         ({"platform.libc_ver": ("glibc", "2.27")}, "glibc 2.28"),
         ({"platform.libc_ver": ("", "")}, "glibc 2.28"),

@@ -1,7 +1,5 @@
 """Entry point of `vidstyle` and `python -m vidstyle`."""
 
-from __future__ import annotations
-
 import gc
 import io
 import os

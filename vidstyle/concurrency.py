@@ -3,20 +3,15 @@
 Threads give real parallelism here, because OpenCV, NumPy, PyAV and torch release the GIL.
 """
 
-from __future__ import annotations
-
 import os
 from collections import deque
 from collections.abc import Callable, Generator, Iterable
 from concurrent.futures import CancelledError, Future, ThreadPoolExecutor
 from contextvars import ContextVar, copy_context
 from threading import Event
-from typing import Any, Generic, Self, TypeVar
+from typing import Any, Self
 
 from vidstyle.runtime import count_machine_cores
-
-Item = TypeVar("Item")
-Result = TypeVar("Result")
 
 _MAX_POOL_THREADS = 4
 """Most threads in a pool. Each thread holds whole frames, so memory would grow with the cores."""
@@ -46,7 +41,7 @@ def count_cores() -> int:
     return max(cores, 1)
 
 
-class TaskQueue(Generic[Result]):
+class TaskQueue[Result]:
     """Runs tasks in threads and returns their results in the order of submission.
 
     As a context manager, the queue closes itself at the end of the `with` block.
@@ -88,7 +83,7 @@ class TaskQueue(Generic[Result]):
             yield self._futures.popleft().result()
 
 
-def parallel_map(
+def parallel_map[Item, Result](
     function: Callable[[Item], Result],
     items: Iterable[Item],
     count: int | None = None,

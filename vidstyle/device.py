@@ -1,7 +1,5 @@
 """Selection of the torch device, and isolation from the caller's torch state."""
 
-from __future__ import annotations
-
 import logging
 import os
 import warnings

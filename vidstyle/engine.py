@@ -4,8 +4,6 @@
 result. The engine is internal: it neither validates nor converts its inputs.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
 from contextlib import closing
@@ -221,7 +219,9 @@ class Engine:
             styles = [self._recolor(paintings[find_lender(shot, paintings)])]
         engine = self._latest
         is_alike = engine is not None and len(engine.styles) == len(styles)
-        if engine is None or not (is_alike and all(map(np.array_equal, engine.styles, styles))):
+        if engine is None or not (
+            is_alike and all(map(np.array_equal, engine.styles, styles, strict=True))
+        ):
             engine = self._latest = self.with_styles(styles)
             engine.load_networks()
         return engine

@@ -13,8 +13,6 @@ A message is one line: what is wrong, with which file or setting, and what to do
 A setting is spelled as its flag: `--style-scale` is the keyword `style_scale` in Python.
 """
 
-from __future__ import annotations
-
 import re
 import traceback
 from collections.abc import Iterator

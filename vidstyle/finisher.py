@@ -3,8 +3,6 @@
 (h, w) is the render size, and (H, W) the output size.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
 from itertools import repeat

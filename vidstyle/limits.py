@@ -1,7 +1,5 @@
 """The limits on inputs and settings. `docs/limits.md` has the same numbers in one table."""
 
-from __future__ import annotations
-
 MAX_PIXELS = 256_000_000
 """Largest area of a frame, a photo, a mask or a painting. Phones take photos of 200 megapixels."""
 MAX_SCAN_PIXELS = 1_000_000_000

@@ -1,7 +1,5 @@
 """Converts path arguments, and lists, identifies, hashes, flushes and deletes files."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shutil
@@ -11,13 +9,12 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeGuard, TypeVar
+from typing import Any, TypeGuard
 
 from vidstyle.errors import UsageError
 
 PathLike = str | os.PathLike[str]
 """A file system path, as a string or as an object such as `pathlib.Path`."""
-Result = TypeVar("Result")
 
 _RETRY_DELAYS_SECONDS = 0.05, 0.1, 0.25, 0.5, 1
 """Pauses between the attempts to change a file that a virus scanner or a sync client holds open."""
@@ -125,7 +122,7 @@ def walk_tree(path: Path) -> Iterator[tuple[Path, bool]]:
                 waiting += path.iterdir()
 
 
-def retry_while_open(change: Callable[[Path], Result], path: Path) -> Result:
+def retry_while_open[Result](change: Callable[[Path], Result], path: Path) -> Result:
     """Returns `change(path)`, which Windows refuses while another program holds the file open.
 
     Raises:
@@ -157,8 +154,6 @@ def delete_spent_file(path: Path) -> None:
 
 def delete_directory(path: Path) -> None:
     """Deletes a directory and its contents. Raises OSError if anything cannot be deleted."""
-    # On exFAT, macOS deletes `._NAME` together with NAME, which stops `rmtree` before Python 3.13.
-    shutil.rmtree(path, ignore_errors=True)
     if path.exists():
         retry_while_open(shutil.rmtree, path)
 

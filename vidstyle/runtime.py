@@ -1,7 +1,5 @@
 """The cores and the memory of this machine, and the settings of the allocators that use them."""
 
-from __future__ import annotations
-
 import ctypes
 import math
 import os
@@ -29,9 +27,7 @@ def configure_allocators() -> None:
 
 def count_machine_cores() -> int:
     """Returns the number of cores that this process and its workers may use together."""
-    cores = os.cpu_count() or 1
-    if hasattr(os, "sched_getaffinity"):
-        cores = len(os.sched_getaffinity(0))
+    cores = os.process_cpu_count() or 1
     with suppress(OSError, ValueError):  # the quota is "max" without a limit
         quota, period = map(int, (_CGROUP_DIRECTORY / "cpu.max").read_bytes().split())
         cores = min(cores, math.ceil(quota / period))

@@ -1,14 +1,12 @@
 """Array aliases and the records that pass between stages."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from fractions import Fraction
 from functools import cached_property
 from pathlib import Path
-from typing import Any, Generic, Literal, NamedTuple, TypeVar
+from typing import Any, Literal, NamedTuple
 
 import cv2
 import numpy as np
@@ -58,13 +56,8 @@ Flow = FloatArray
 """Optical flow from the current frame into a reference frame, (H, W, 2) as (dx, dy) in pixels:
 current(x, y) ≈ reference(x + dx, y + dy)."""
 
-ArrayT = TypeVar("ArrayT")
-"""The type of a mask or an image: an array or a tensor."""
 
-ResultT = TypeVar("ResultT")
-
-
-class People(NamedTuple, Generic[ArrayT]):
+class People[ArrayT](NamedTuple):
     """The masks of the people in a frame, in [0, 1]: arrays, (h, w), or tensors, (1, 1, h, w)."""
 
     faces: ArrayT
@@ -81,7 +74,7 @@ class People(NamedTuple, Generic[ArrayT]):
         mask: ArrayT = (self.skin + self.hair).clip(0, 1)
         return mask
 
-    def transform(self, function: Callable[[ArrayT], ResultT]) -> People[ResultT]:
+    def transform[ResultT](self, function: Callable[[ArrayT], ResultT]) -> People[ResultT]:
         """Returns the masks after a function, such as a warp, has been applied to each mask."""
         return People(*map(function, self))
 

@@ -4,8 +4,6 @@ Each call arrives as the bytes of a pickled (function, arguments). The answer is
 error message), of which one is None.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import pickle

@@ -16,10 +16,10 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        # Each system and each Python once. The job `checks` covers Linux with Python 3.11.
+        # The job `checks` covers Linux with both Pythons.
         include:
-          - { os: macos-latest, python: "3.13" }
-          - { os: windows-latest, python: "3.12" }
+          - { os: macos-latest, python: "3.15" }
+          - { os: windows-latest, python: "3.14" }
     runs-on: ${{ matrix.os }}
     timeout-minutes: 60
     env:
@@ -42,7 +42,7 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.12"
+          python-version-file: .python-version
       - run: python -m pip install --constraint constraints.txt --editable .
       - run: >-
           vidstyle sample_media/clip.mp4 sample_media/style.jpg -o stylized.mp4
@@ -57,7 +57,9 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version: | # the last is the default
+            3.15
+            3.14
       - run: .ci/run
 
   newest:

@@ -1,7 +1,5 @@
 """ComfyUI nodes: Stylize Video and Stylize Images."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 from typing import Any

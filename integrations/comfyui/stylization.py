@@ -4,8 +4,6 @@ Images go to a `vidstyle.Stylizer`, and videos to `vidstyle.stylize`, which take
 IMAGE, (B, H, W, 3), and MASK, (B, H, W), are ComfyUI's tensor types, both float32 in [0, 1].
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 import sys

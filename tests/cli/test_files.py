@@ -1,7 +1,5 @@
 """Tests that a job keeps its inputs, names stale frames, and reads a video only once."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from unittest.mock import Mock
 

@@ -44,7 +44,7 @@ def test_hair_keeps_its_colour_in_first_frames_new_pixels_and_keyframes(color, p
     """The head jumps too far for the flow."""
     shifts = 0, 40, 150, 80, 84
     video = Stylizer(STYLE, preset=preset, cuts="none").video(film(color, shifts))
-    assert min(map(measure_warm_fraction, video, shifts)) > 0.95
+    assert min(map(measure_warm_fraction, video, shifts, strict=True)) > 0.95
 
 
 def test_unpreserved_hair_takes_the_colours_of_the_style():

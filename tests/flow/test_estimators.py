@@ -1,7 +1,5 @@
 """Tests for the flow estimators and the .flo reader."""
 
-from __future__ import annotations
-
 import sys
 from fractions import Fraction
 from pathlib import Path

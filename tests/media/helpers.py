@@ -1,7 +1,5 @@
 """Helpers that read, transcode and compare media without stylizing it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from pathlib import Path
 from tempfile import TemporaryDirectory

@@ -1,7 +1,5 @@
 """Tests of encoding a video in chunks and joining them."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from fractions import Fraction

@@ -1,7 +1,5 @@
 """Tests of YUV conversion and HDR tone mapping."""
 
-from __future__ import annotations
-
 import colorsys
 
 import av

@@ -1,7 +1,5 @@
 """Tests of video and animation output."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """What a header says is applied or named in a warning, and encoders work or are refused."""
 
-from __future__ import annotations
-
 import io
 import struct
 import sys

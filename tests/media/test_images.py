@@ -1,7 +1,5 @@
 """Tests of image input and output."""
 
-from __future__ import annotations
-
 import importlib.util
 import struct
 from fractions import Fraction

@@ -1,7 +1,5 @@
 """Tests of image directories and numbered sequences."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from fractions import Fraction
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests of video input: frames, timestamps and colours."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

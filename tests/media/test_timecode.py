@@ -1,7 +1,5 @@
 """Tests of the timecode and the reel's name of an output."""
 
-from __future__ import annotations
-
 from fractions import Fraction
 from itertools import product
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests of audio, subtitle and metadata copying."""
 
-from __future__ import annotations
-
 import re
 from fractions import Fraction
 from pathlib import Path

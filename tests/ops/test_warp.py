@@ -1,7 +1,5 @@
 """Tests for backward warping and operations on flow fields."""
 
-from __future__ import annotations
-
 import cv2
 import numpy as np
 import pytest

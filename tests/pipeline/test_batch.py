@@ -1,7 +1,5 @@
 """Tests of batch processing."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from functools import partial

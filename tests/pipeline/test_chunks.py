@@ -1,7 +1,5 @@
 """Tests of jobs that encode chunks while they run: space, interruptions, settings and damage."""
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Tests of workers on a Ray cluster."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

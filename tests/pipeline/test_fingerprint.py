@@ -1,7 +1,5 @@
 """Tests of what does and does not change a shot's fingerprint."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

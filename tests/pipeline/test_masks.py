@@ -1,7 +1,5 @@
 """Tests of mask tracking."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests of running, interrupting and resuming a job."""
 
-from __future__ import annotations
-
 import gc
 import logging
 import subprocess

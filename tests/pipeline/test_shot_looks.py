@@ -109,7 +109,7 @@ def test_sheet_shows_each_shot_in_its_look_at_a_position_for_at(sheets, tmp_path
     assert main([*command, "--preset", "looks.toml"]) == 0
     before, after = ([image for image, _ in cells] for cells in sheets)
     assert [image.shape for image in after] == 2 * [(24, 36, 3)]
-    assert [*map(np.array_equal, before, after)] == [True, False]
+    assert [*map(np.array_equal, before, after, strict=True)] == [True, False]
 
 
 def test_sheet_of_a_batch_covers_all_clips(sheets, tmp_path):

@@ -1,7 +1,5 @@
 """Tests of the workspace, with synthetic frames."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -3,8 +3,6 @@
 The module that imports these tests provides the fixture `kill_worker`.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from functools import partial

@@ -4,8 +4,6 @@ Everything that changes does so between the frames `CHANGE_START` and `CHANGE_EN
 goes on for two seconds, during which a subject may still move.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import cv2

@@ -1,7 +1,5 @@
 """Tests of shot boundary detection."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from fractions import Fraction
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests of style blends, schedules and masks."""
 
-from __future__ import annotations
-
 import atexit
 import shutil
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Tests for the placement of keyframes, the end of a shot, and the threads that stylize it."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from typing import Any

@@ -139,7 +139,7 @@ def test_large_face_keeps_its_strokes_on_and_between_keyframes(film_speaker, pre
     images = [film_speaker(t, scale=5) for t in range(13)]
     video = stack_images(stylize(images, preset, working_size=128, keyframe_interval=6))
     foreheads = [np.s_[160:205, 260 + 5 * t : 380 + 5 * t] for t in range(13)]
-    strokes = np.array([*map(measure_strokes, video, foreheads)])
+    strokes = np.array([*map(measure_strokes, video, foreheads, strict=True)])
     assert strokes.min() > 0.7 * strokes[0]
     assert strokes[9] > 0.9 * strokes[[6, 12]].mean()
 

@@ -1,7 +1,5 @@
 """Tests for video stylization with `stylize_shot`."""
 
-from __future__ import annotations
-
 from typing import Any
 from unittest.mock import patch
 

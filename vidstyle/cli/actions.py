@@ -1,7 +1,5 @@
 """The command's actions: stylizing, previews, exporting keyframes, and serving the studio."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import signal

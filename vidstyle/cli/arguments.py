@@ -1,7 +1,5 @@
 """Parses the command line. The flags of the settings come from `vidstyle.config.flags`."""
 
-from __future__ import annotations
-
 import argparse
 import difflib
 import os

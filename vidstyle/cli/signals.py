@@ -1,7 +1,5 @@
 """Turns Ctrl-C and SIGTERM into one KeyboardInterrupt, so that a job can save its frames."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Linear colour transfer. Images are (1, 3, H, W) RGB in [0, 1]."""
 
-from __future__ import annotations
-
 import math
 
 import torch

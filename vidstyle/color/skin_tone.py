@@ -1,7 +1,5 @@
 """Keeps the colours of skin and hair through colour transfer and optimisation."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import torch

@@ -5,8 +5,6 @@ mapping is fitted to the shot's reference frame, a frame that stands for the col
 Luminance here means the mean of R, G and B, in [0, 1].
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """The means by which `config.sections` declares a setting, with its flag and its needs."""
 
-from __future__ import annotations
-
 from typing import Any, Literal, NamedTuple
 
 from pydantic import (

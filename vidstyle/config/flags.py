@@ -1,7 +1,5 @@
 """Conversion between settings and command-line flags."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

@@ -1,7 +1,5 @@
 """Reads presets and settings files, and describes invalid values in one line."""
 
-from __future__ import annotations
-
 import json
 import re
 import tomllib

@@ -1,7 +1,5 @@
 """The names by which `--select` finds objects: the 80 classes of the COCO data set."""
 
-from __future__ import annotations
-
 import difflib
 
 CLASS_NAMES = (  # noqa: SIM905

@@ -1,7 +1,5 @@
 """Parses and validates the values of settings, from keywords or from a settings file."""
 
-from __future__ import annotations
-
 import difflib
 import os
 import sys

@@ -4,8 +4,6 @@ This is the only place where defaults and ranges are defined. The command-line f
 presets (`configs/*.toml`), `docs/options.md` and a shot's fingerprint are derived from the schema.
 """
 
-from __future__ import annotations
-
 import typing
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Finds the entry of the setting `shots` that belongs to a shot."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from vidstyle.config.settings import Settings

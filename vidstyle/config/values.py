@@ -1,7 +1,5 @@
 """The types of the settings' values, and how they are parsed from strings."""
 
-from __future__ import annotations
-
 import dataclasses
 import os
 import re

@@ -7,8 +7,6 @@ Frames are (h, w, 3) in [0, 255], and flows are (h, w, 2) in pixels, at the work
 sides are at least 16 pixels long.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 import cv2
@@ -140,9 +138,9 @@ def stabilize_flows(
         noises: for each flow, the colour difference, in grey levels, that sensor noise can cause.
     """
     images = [image.astype(np.float32) for image in images]
-    textured = np.stack([*map(_find_clear_texture, images[1:], noises)])
+    textured = np.stack([*map(_find_clear_texture, images[1:], noises, strict=True)])
     cameras = _estimate_camera_motions(flows, textured.mean(axis=0) > 0.5)
-    return map(_stabilize_flow, images[1:], images, flows, cameras, textured)
+    return map(_stabilize_flow, images[1:], images[:-1], flows, cameras, textured, strict=True)
 
 
 def _find_clear_texture(image: FloatArray, noise: float) -> BoolMask:

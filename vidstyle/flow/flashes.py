@@ -1,7 +1,5 @@
 """Estimates the flow between two frames whose light may differ, as it does after a flash."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 

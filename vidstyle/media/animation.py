@@ -1,7 +1,5 @@
 """Writes animated GIF, WebP and PNG files frame by frame, with FFmpeg and Pillow."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
@@ -169,7 +167,7 @@ def _quantize(read_images: _ImageReader, info: MediaInfo) -> Iterator[av.VideoFr
         nearest = _find_nearest(pixels[is_new][:, :3], palette[:_GIF_TRANSPARENT_ENTRY, 1:])
         indices[is_new] = entries[codes[is_new]] = nearest
         indices[pixels[..., 3] < 128] = _GIF_TRANSPARENT_ENTRY
-        yield av.VideoFrame.from_ndarray((indices, palette), "pal8")  # type: ignore[arg-type]
+        yield av.VideoFrame.from_ndarray((indices, palette), "pal8")
 
 
 def _choose_palette(images: Iterable[Image.Image], info: MediaInfo) -> ImageUint8:

@@ -1,7 +1,5 @@
 """Conversion of the images and masks that callers hold in memory."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any

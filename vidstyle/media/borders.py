@@ -3,8 +3,6 @@
 The stylization would reproduce such a border as blank regions.
 """
 
-from __future__ import annotations
-
 import cv2
 import numpy as np
 
@@ -78,7 +76,7 @@ def _is_color_field(artwork: ImageArray) -> bool:
     """Returns whether an artwork is one flat colour, apart from grain."""
     _, grain = cv2.meanStdDev(artwork)
     _, shading = cv2.meanStdDev(gaussian_blur(artwork, _GRAIN_SIGMA_PX))
-    return (
+    return bool(
         grain.max() < _MAX_GRAIN_GREY_LEVELS
         and shading.max() < _BORDER_TOLERANCE_GREY_LEVELS / 2
         and _measure_periodic_contrast(artwork) < _BORDER_TOLERANCE_GREY_LEVELS

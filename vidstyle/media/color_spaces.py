@@ -1,7 +1,5 @@
 """Colour conversion at the file boundary: YUV and RGB, wide gamut, HDR, linear light."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import cache, partial
@@ -78,7 +76,7 @@ def to_rgb(frame: VideoFrame) -> ImageArray:
 def _merge_planes(frame: VideoFrame) -> AnyArray:
     """Converts a frame of the pixel format `gbrp` or `gbrp16le` to an RGB array, (H, W, 3).
 
-    In PyAV 19, `to_ndarray` starts threads for these formats, on which a forked process deadlocks.
+    PyAV's `to_ndarray` starts threads for these formats, on which a forked process deadlocks.
     """
     dtype = "<u2" if count_bits(frame.format) > 8 else "u1"
     planes: Any = frame.planes

@@ -1,14 +1,9 @@
 """Reads consecutive ranges of frames with one decoder."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
-from typing import Generic, TypeVar
-
-Item = TypeVar("Item")
 
 
-class FrameCursor(Generic[Item]):
+class FrameCursor[Item]:
     """Reads ranges of frames, and seeks only if a range does not continue the range before.
 
     Seeking in an MPEG stream decodes from the start, which must not happen for every shot.

@@ -1,7 +1,5 @@
 """Video decoding with FFmpeg: upright, deinterlaced RGB frames and their timestamps."""
 
-from __future__ import annotations
-
 import logging
 import math
 import re
@@ -11,13 +9,14 @@ from fractions import Fraction
 from functools import lru_cache
 from itertools import chain, groupby, islice
 from pathlib import Path
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 import av
 import cv2
 import numpy as np
 from av.container import InputContainer
 from av.filter import Graph
+from av.sidedata.sidedata import Type as SideDataType
 from av.stream import Disposition, Stream
 from av.video.frame import VideoFrame
 from av.video.stream import VideoStream
@@ -40,7 +39,7 @@ from vidstyle.types import ImageArray, Size
 
 logger = logging.getLogger(__name__)
 
-Packet: TypeAlias = "av.Packet[Any]"
+type Packet = av.Packet[Any]
 """A unit of encoded data from a stream of any type: video, audio or subtitles."""
 
 _ALLOWED_DEMUXERS = "mov,matroska,avi,mpeg,mpegts,mxf,asf,flv,ogg,dv,rm,gif,apng,webp_pipe"
@@ -48,20 +47,15 @@ _ALLOWED_DEMUXERS = "mov,matroska,avi,mpeg,mpegts,mxf,asf,flv,ogg,dv,rm,gif,apng
 
 Playlist formats are excluded, because a playlist can make FFmpeg open arbitrary files.
 """
-_TAG_DECODING: Any = {"metadata_errors": "replace"} if av.__version__.startswith("18.") else {}
-"""Arguments with which `av.open` accepts a tag that is not UTF-8. PyAV 19 always accepts one."""
 _ALPHA_DECODERS = {"vp8": "libvpx", "vp9": "libvpx-vp9"}
 """Decoders that read the alpha channel, by the name of FFmpeg's native decoder that ignores it."""
 _SIDE_DATA_NAMES = {
-    "A53_CC": "closed captions",
-    "DOVI_METADATA": "Dolby Vision",
-    "SPHERICAL": "the 360° projection",
-    "STEREO3D": "the 3D layout",
+    SideDataType.A53_CC: "closed captions",
+    SideDataType.DOVI_METADATA: "Dolby Vision",
+    SideDataType.SPHERICAL: "the 360° projection",
+    SideDataType.STEREO3D: "the 3D layout",
 }
-"""Names, for a warning, of the frame side data that players use but the output loses.
-
-The keys are FFmpeg's side data types.
-"""
+"""Names, for a warning, of the frame side data that players use but the output loses."""
 _MAX_GAP_SECONDS = 10
 """Longest gap between the packets of an MPEG stream that is kept as a pause.
 
@@ -217,7 +211,7 @@ class VideoDecoder:
             latest = max(latest, time)
             if packet.pts is not None and not packet.is_discard:
                 self.interleave_delta = max(self.interleave_delta, latest - time)
-                if packet.stream.type == "audio":
+                if stream_of(packet).type == "audio":
                     first, last = self.audio_span or (start, start)
                     first = max(min(first, start), Fraction(0))
                     self.audio_span = first, max(last, start + duration)
@@ -276,11 +270,16 @@ def probe_video(path: Path) -> VideoHeader:
             if match := re.search(r"Picture size (\d+)x(\d+) is invalid", message):
                 check_file_size(path, (int(match[2]), int(match[1])))
         check_file_size(path, (codec.height, codec.width))
-        ratio = stream.sample_aspect_ratio or Fraction(1)
         is_transparent = _has_side_alpha(stream) or bool(codec.format and has_alpha(codec.format))
         is_cover = bool(stream.disposition & Disposition.attached_pic)
-        size = _stretch(path, (codec.height, codec.width), ratio)
+        size = _stretch(path, (codec.height, codec.width), _sample_aspect_ratio(stream))
         return VideoHeader(size, is_transparent, is_cover)
+
+
+def _sample_aspect_ratio(stream: VideoStream) -> Fraction:
+    """Returns the width of a stream's pixels divided by their height, or 1 if it is unknown."""
+    ratio = stream.sample_aspect_ratio or Fraction(1)
+    return Fraction(ratio.numerator, ratio.denominator)
 
 
 def _stretch(path: Path, size: Size, sample_aspect_ratio: Fraction) -> Size:
@@ -311,7 +310,7 @@ def lost_in_decoding(container: InputContainer, stream: VideoStream) -> Iterator
         if any(_apply_filters(first, _SELECT_WITH_ICC_PROFILE)):
             yield "the ICC profile"
         for frame, _ in _apply_filters(first, _DELETE_ICC_PROFILE):
-            yield from (name for key, name in _SIDE_DATA_NAMES.items() if key in frame.side_data)
+            yield from (name for kind, name in _SIDE_DATA_NAMES.items() if kind in frame.side_data)
             if 1 < frame.rotation % 90 < 89:
                 yield "the oblique rotation"
 
@@ -322,7 +321,7 @@ def _describe_streams(container: InputContainer) -> dict[int, str]:
     PyAV offers no other access to a stream's side data, or to streams that the header omits.
     """
     with capture_ffmpeg_log(av.logging.INFO):
-        text = container.dumps_format()  # type: ignore[attr-defined]
+        text = container.dumps_format()
     _, *parts = re.split(r"(?m)^ +Stream #0:(\d+)", text)
     return dict(zip(map(int, parts[::2]), parts[1::2], strict=True))
 
@@ -378,7 +377,7 @@ def _decode_valid_frames(container: InputContainer, stream: VideoStream) -> Iter
     if decoder.name == "libdav1d":
         decoder.thread_count = thread_count()
     # The sample aspect ratio can change within a broadcast, unless the container overrides it.
-    initial_ratio = stream.sample_aspect_ratio or Fraction(1)
+    initial_ratio = _sample_aspect_ratio(stream)
     is_overridden = initial_ratio != decoder.sample_aspect_ratio
     ratios: dict[int | None, Fraction] = {}  # by PTS, since the decoder delays frames
     for packet in chain(demux_packets(container, [stream]), [None]):  # None flushes
@@ -435,7 +434,7 @@ def open_video(path: Path) -> Iterator[tuple[InputContainer, VideoStream]]:
     """
     options = {"protocol_whitelist": "file", "format_whitelist": _ALLOWED_DEMUXERS}
     with _translate_errors(path):  # without "file:", a colon in the name would start a protocol
-        container = av.open(f"file:{path}", options=options, **_TAG_DECODING)
+        container = av.open(f"file:{path}", options=options)
     with container:
         stream = container.streams.best("video")
         if not isinstance(stream, VideoStream) or not stream.codec_context:
@@ -485,7 +484,7 @@ def _join_recordings(packets: Iterator[Packet]) -> Iterator[Packet]:
     decode_times: dict[Stream, Fraction] = {}
     ends: dict[Stream, Fraction] = {}
     for packet in packets:
-        stream = packet.stream
+        stream = stream_of(packet)
         if stream.type not in ("audio", "video") or None in (packet.pts, packet.dts):
             _shift(packet, offsets.get(stream, latest_offset))
             yield packet
@@ -526,6 +525,11 @@ def _shift(packet: Packet, seconds: Fraction) -> None:
         packet.pts += offset
     if packet.dts is not None:
         packet.dts += offset
+
+
+def stream_of(packet: Packet) -> Any:
+    """Returns the stream of a packet from a demuxer or a stream's encoder, which always has one."""
+    return packet.stream
 
 
 def decode_time(packet: av.Packet[Stream]) -> Fraction:

@@ -1,7 +1,5 @@
 """Decodes images of more than 8 bits per channel, which Pillow would clip or reduce."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Collects what image libraries and FFmpeg print about a file."""
 
-from __future__ import annotations
-
 import io
 import logging
 import os

@@ -1,7 +1,5 @@
 """Tells a frame that the user has painted over from a frame that has only been saved again."""
 
-from __future__ import annotations
-
 from io import BytesIO
 from pathlib import Path
 

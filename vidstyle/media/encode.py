@@ -5,8 +5,6 @@ frames, into temporary files, and `join_chunks` turns the files of all chunks in
 file therefore appears at its path only when the file is complete.
 """
 
-from __future__ import annotations
-
 import errno
 import logging
 import os

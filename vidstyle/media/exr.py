@@ -1,7 +1,5 @@
 """Reading and writing of OpenEXR images, which store linear light with premultiplied alpha."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Any

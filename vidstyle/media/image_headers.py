@@ -1,7 +1,5 @@
 """Opens image files with Pillow, and refuses by its header a file that cannot be read rightly."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
@@ -97,7 +95,7 @@ def open_image(path: Path, max_pixels: int = MAX_PIXELS) -> Iterator[Image.Image
             if image.format == "TIFF" or max_pixels > MAX_PIXELS:  # Pillow checks these again
                 stack.enter_context(_RAISED_LIMIT)
             yield image
-    except (MemoryError, MediaError):
+    except MemoryError, MediaError:
         raise
     except Image.DecompressionBombError:
         raise TooLargeError(

@@ -1,7 +1,5 @@
 """Interpretation of images as masks: by opacity, by brightness or as label maps."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -88,7 +86,7 @@ def check_mask(path: Path, frame_size: Size, invert: bool) -> None:
     strongest = 0.0
     for values in read_masks(path):
         check_aspect_ratio(f"--mask: {path}", size_of(values), frame_size)
-        strongest = max(strongest, 1 - values.min() if invert else values.max())
+        strongest = max(strongest, float(1 - values.min() if invert else values.max()))
         if strongest > _MIN_MASK_WHITE:
             return
     if not strongest:

@@ -1,7 +1,5 @@
 """Reads the packets of a source's audio and subtitles that belong into the output."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from fractions import Fraction
 

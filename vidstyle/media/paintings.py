@@ -1,7 +1,5 @@
 """Owns a job's paintings and its choice of styles, for jobs on files and for `Stylizer` alike."""
 
-from __future__ import annotations
-
 import hashlib
 from collections import UserDict
 from collections.abc import Callable, Iterable

@@ -1,7 +1,5 @@
 """Pairs mask videos and mask directories with the frames of an input."""
 
-from __future__ import annotations
-
 import logging
 import math
 from bisect import bisect_right

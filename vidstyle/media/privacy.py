@@ -3,8 +3,6 @@
 Tags and EXIF are copied by lists of what is allowed, since every maker has its own private names.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Converts the colours of an image file to sRGB, by the file's ICC profile or colour tags."""
 
-from __future__ import annotations
-
 import io
 import re
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Image sequences: a directory of images, or a numbered pattern such as `shot.%04d.png`."""
 
-from __future__ import annotations
-
 import logging
 import os
 import re

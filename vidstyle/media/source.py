@@ -1,7 +1,5 @@
 """Uniform frame access to videos, animations, images and image sequences."""
 
-from __future__ import annotations
-
 import hashlib
 import logging
 from bisect import bisect_left, bisect_right

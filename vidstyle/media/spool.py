@@ -1,7 +1,5 @@
 """A temporary file for images that are needed later, so that memory stays bounded."""
 
-from __future__ import annotations
-
 import os
 import pickle
 import threading

@@ -1,7 +1,5 @@
 """Selects the subtitles of a source's range, removes positions, and converts text subtitles."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections import defaultdict
@@ -15,7 +13,7 @@ import av
 from av.container import InputContainer, OutputContainer
 from av.subtitles.subtitle import SubtitleSet
 
-from vidstyle.media.decode import Packet, decode_time
+from vidstyle.media.decode import Packet, decode_time, stream_of
 from vidstyle.media.packets import clip_end, demux_until_end
 from vidstyle.media.privacy import has_position
 from vidstyle.types import MediaInfo
@@ -81,7 +79,7 @@ def read_cues(
 
 def _read_public_cue(packet: Packet) -> Cue | None:
     """Returns the cue of a packet, or None if the cue has a position."""
-    decoder = packet.stream.codec_context
+    decoder = stream_of(packet).codec_context
     if not decoder.codec.text_sub:
         return Cue(packet, b"")
     try:
@@ -101,13 +99,13 @@ def _shown_at_zero(earlier: list[Packet]) -> list[Packet]:
     """
     timed, bitmap, incomplete = [], [], []
     for packet in earlier:
-        if packet.duration or packet.stream.codec_context.codec.text_sub:
+        if packet.duration or stream_of(packet).codec_context.codec.text_sub:
             if (packet.pts or 0) + (packet.duration or 0) > 0:
                 timed.append(packet)
             continue
         incomplete.append(packet)
         with suppress(av.FFmpegError):  # a corrupt bitmap is not on screen
-            if (subtitle := packet.stream.codec_context.decode2(packet)) is not None:
+            if (subtitle := stream_of(packet).codec_context.decode2(packet)) is not None:
                 timeout = subtitle.end_display_time / 1000 or math.inf
                 is_shown = subtitle.rects and decode_time(packet) + timeout > 0
                 bitmap, incomplete = incomplete if is_shown else [], []

@@ -1,7 +1,5 @@
 """Copying of tags, chapters, the timecode and the reel's name from a source video to the output."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from fractions import Fraction
 from typing import Any

@@ -4,8 +4,6 @@ A drop-frame timecode, `HH:MM:SS;FF`, stays in step with the clock at 29.97 fps 
 It skips the first labels of each minute, except in every tenth minute.
 """
 
-from __future__ import annotations
-
 import re
 from fractions import Fraction
 

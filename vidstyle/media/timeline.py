@@ -4,8 +4,6 @@ Trimming, frame rate conversion and resuming all reduce to iterating over a time
 list of `TimelineEntry`.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left, bisect_right
 from collections.abc import Sequence

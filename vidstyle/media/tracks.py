@@ -5,8 +5,6 @@ streams are dropped. Audio whose channels or sample rate change is transcoded to
 names everything that `mux_with_tracks` does not copy.
 """
 
-from __future__ import annotations
-
 import io
 import logging
 import re
@@ -28,6 +26,7 @@ from vidstyle.media.decode import (
     decode_time,
     index_video,
     open_video,
+    stream_of,
 )
 from vidstyle.media.packets import clip_end, demux_until_end
 from vidstyle.media.privacy import filter_tags
@@ -159,7 +158,7 @@ def _plan_transcoding(container: str, info: MediaInfo, _index: VideoDecoder) -> 
         for packet in _demux_audio(source, streams, info):
             with suppress(av.FFmpegError):  # a damaged packet has no configuration
                 packet.decode()
-                found[packet.stream].add(describe(packet.stream.codec_context))
+                found[packet.stream].add(describe(stream_of(packet).codec_context))
         return {
             stream.index: max(channels for channels, *_ in found[stream] or [header])
             for stream, header in declared.items()
@@ -219,9 +218,9 @@ def mux_with_tracks(
         try:
             output.mux(packet)
         except ValueError:  # the packet is invalid; a failing disk raises OSError
-            if packet.stream.type == "video":
+            if stream_of(packet).type == "video":
                 raise
-            skipped[packet.stream.type] += 1
+            skipped[stream_of(packet).type] += 1
     for kind, count in skipped.items():
         logger.warning(
             "%s: skipping %d %s packets that are damaged or out of order", info.path, count, kind
@@ -271,7 +270,7 @@ def _audio_packets(
         streams = [stream for stream in source.streams.audio if stream.index in tracks]
         for packet in _demux_audio(source, streams, info):
             clip_end(packet, info.file_duration)
-            track = tracks[packet.stream.index]
+            track = tracks[stream_of(packet).index]
             codec = track.codec_context
             if not codec.is_encoder:
                 packet.stream = track

@@ -4,8 +4,6 @@ A chunk is a playable video of consecutive frames, without audio. Each chunk has
 so a chunk starts with an intra-coded frame and refers to no other chunk.
 """
 
-from __future__ import annotations
-
 import ctypes
 import io
 import logging
@@ -169,7 +167,7 @@ def _open_container(file: Path, output: Path) -> OutputContainer:
     options = {"fflags": "+bitexact"}  # otherwise, Matroska files contain random identifiers
     if name in ("mp4", "mov"):
         options["movflags"] = "+faststart"
-        options["movie_timescale"] = "1000"  # PyAV 19 would round chapters to the video's clock
+        options["movie_timescale"] = "1000"  # PyAV would round chapters to the video's clock
     return av.open(f"file:{file}", "w", format=name, container_options=options)
 
 

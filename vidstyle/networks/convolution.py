@@ -1,7 +1,5 @@
 """A 3 × 3 convolution with frozen weights, using Winograd's algorithm where it is faster."""
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Any
 

@@ -4,8 +4,6 @@ See Oquab et al. 2023, "DINOv2: Learning Robust Visual Features without Supervis
 2304.07193. The network is built from torch's layers, since Transformers takes seconds to import.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 

@@ -10,8 +10,6 @@ inverse of their local variance, and channels by what the next layer reads. With
 quarter network would draw wrinkles on faces.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

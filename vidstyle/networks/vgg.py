@@ -1,7 +1,5 @@
 """VGG-16 and VGG-19 as frozen feature extractors (Simonyan & Zisserman, arXiv 1409.1556)."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from copy import deepcopy
 from functools import lru_cache

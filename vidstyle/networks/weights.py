@@ -1,7 +1,5 @@
 """Locates, downloads and reads the weights of VGG and DINOv2."""
 
-from __future__ import annotations
-
 import logging
 import re
 from collections.abc import Iterator

@@ -1,10 +1,8 @@
 """The per-frame inputs of the optimisation: images, masks and the weights of the styles."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import cache, partial
-from typing import Generic, NamedTuple
+from typing import NamedTuple
 
 import torch
 from torch import Tensor
@@ -13,10 +11,10 @@ from vidstyle.ops.resize import resize, resize_planes
 from vidstyle.ops.style_blend import StyleBlend
 from vidstyle.ops.tiling import crop
 from vidstyle.subjects.saliency import Saliency
-from vidstyle.types import ArrayT, Region, Size
+from vidstyle.types import Region, Size
 
 
-class TemporalTarget(NamedTuple, Generic[ArrayT]):
+class TemporalTarget[ArrayT](NamedTuple):
     """An image towards which the temporal loss pulls a frame (Ruder et al. 2016, eq. 7)."""
 
     image: ArrayT
@@ -26,7 +24,7 @@ class TemporalTarget(NamedTuple, Generic[ArrayT]):
     """Weight of each pixel, (h, w) or (1, 1, h, w) in [0, 1]: 0 where the warp is not valid."""
 
 
-class WarmStart(NamedTuple, Generic[ArrayT]):
+class WarmStart[ArrayT](NamedTuple):
     """The image from which a frame starts, and how that image is to be updated.
 
     The masks are in [0, 1], and are either arrays, (h, w), or tensors, (1, 1, h, w).

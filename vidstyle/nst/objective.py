@@ -1,7 +1,5 @@
 """The objective that the optimiser minimises: a weighted sum of losses, and its gradient."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Collection, Mapping
 
@@ -54,7 +52,7 @@ class Objective:
             VidstyleError: the loss or the gradient is NaN or infinite.
         """
         variable = image.detach().requires_grad_()
-        # In torch 2.16, `clamp` has no gradient at its limits, which would freeze black and white.
+        # `clamp` has no gradient at its limits, which would freeze black and white.
         limited = image.detach().clamp(0, 1)
         clamped = torch.where(limited == image, variable, limited)
         seen = clamped

@@ -1,7 +1,5 @@
 """The orientation of contours, and smoothing along contours. Images are (H, W, 3) in [0, 1]."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import cv2

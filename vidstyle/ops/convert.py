@@ -1,7 +1,5 @@
 """Conversion between (H, W, C) arrays and (1, C, H, W) tensors."""
 
-from __future__ import annotations
-
 import cv2
 import numpy as np
 import numpy.typing as npt

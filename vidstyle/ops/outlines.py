@@ -1,7 +1,5 @@
 """Finds the outlines of objects: steps between two regions, but neither thin lines nor texture."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import cv2

@@ -1,7 +1,5 @@
 """A fade between footage and its stylization, in which the strokes appear one after another."""
 
-from __future__ import annotations
-
 import cv2
 import numpy as np
 

@@ -1,7 +1,5 @@
 """Entropy-regularised optimal transport between two point sets."""
 
-from __future__ import annotations
-
 import torch
 
 _ITERATIONS = 10

@@ -1,7 +1,5 @@
 """The weights with which several styles are blended in a frame."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Covers a mask with overlapping tiles that can be optimised one at a time."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Batch processing: one job per input in a directory. A failed job does not stop the others."""
 
-from __future__ import annotations
-
 import logging
 import traceback
 from collections.abc import Generator, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Finds the videos, photos and directories of frames of a batch, and names their outputs."""
 
-from __future__ import annotations
-
 import logging
 import re
 from collections import Counter, deque
@@ -198,7 +196,7 @@ def _are_frames(images: list[Path]) -> bool:
             return False
         read = cache(lambda index: _read_thumbnail(images[index % len(images)]))
         near, far = (
-            median(np.abs(read(start) - read(start + distance)).mean() for start in starts)
+            median(float(np.abs(read(start) - read(start + distance)).mean()) for start in starts)
             for distance in (1, len(images) // 2)
         )
         return bool(near <= max(_MAX_CALM_CHANGE_GREY_LEVELS, _MAX_NEIGHBOR_CHANGE_RATIO * far))

@@ -5,8 +5,6 @@ records. The record is stored as JSON that refers to the arrays by key, and pyda
 declared types. Unlike a pickle, such a file cannot run code.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from typing import Any

@@ -5,8 +5,6 @@ of the chunk's files. The names in a record are untrusted: they are compared wit
 job expects, and never opened.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import zlib
@@ -57,7 +55,7 @@ def read_record(file: Path) -> ChunkRecord | None:
         text = read_file(file).decode()
         fields = json.loads(text)
         record = ChunkRecord(dict(fields["settings"]), dict(fields["digests"]))
-    except (ValueError, TypeError, KeyError, RecursionError):
+    except ValueError, TypeError, KeyError, RecursionError:
         return None
     return record if record.to_json() == text else None
 

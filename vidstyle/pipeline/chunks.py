@@ -6,8 +6,6 @@ open chunk is *ready* when all its frames are saved. A chunk counts as encoded o
 exists; see `chunk_records`.
 """
 
-from __future__ import annotations
-
 import logging
 import shutil
 from bisect import bisect_left

@@ -1,7 +1,5 @@
 """Workers on a Ray cluster that exists already, and whose machines share a file system."""
 
-from __future__ import annotations
-
 import logging
 import math
 import signal

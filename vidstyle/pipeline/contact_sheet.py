@@ -1,7 +1,5 @@
 """Arranges images with captions in a grid."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Reads and writes the files of a workspace, and explains the errors of its disk."""
 
-from __future__ import annotations
-
 import logging
 import os
 from collections.abc import Iterator, Mapping
@@ -47,7 +45,7 @@ def read_arrays(path: Path, remedy: str) -> dict[str, Any]:
     data = read_file(path)
     try:
         return dict(np.load(BytesIO(data)))
-    except (MemoryError, ImportError):  # NumPy imports its ZIP reader on first use
+    except MemoryError, ImportError:  # NumPy imports its ZIP reader on first use
         raise
     except Exception:  # damaged files raise errors of many kinds
         logger.warning("%s is damaged; %s", path, remedy)

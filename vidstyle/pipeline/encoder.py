@@ -1,7 +1,5 @@
 """Finishes and encodes the chunks of a job in a background thread, while stylization goes on."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterable, Iterator
 from functools import cached_property, partial
@@ -177,7 +175,7 @@ class ChunkEncoder:
         finisher = FrameFinisher(settings, inputs.job.render_format, schedule, is_painted)
         images = parallel_map(self.frames.read_frame, frames)
         return finisher.finish_all(
-            map(inputs.source.to_frame, frames, images),
+            map(inputs.source.to_frame, frames, images, strict=True),
             lambda needs_original: self._cursors[needs_original].read(frames),
             inputs.output_info.has_alpha,
         )

@@ -5,8 +5,6 @@ kept workspace therefore outlasts a new edit, an upgrade and new settings. To ch
 a fingerprint is to change the workspace's format.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections import Counter

@@ -5,8 +5,6 @@ exists, so deleting a damaged file makes the job recompute the file. A file coun
 if its bytes were read and are wrong. A failed read stops the job.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from bisect import bisect_right
@@ -125,7 +123,7 @@ class FrameStore:
         data = read_file(file)
         try:
             PngImageFile(BytesIO(data)).verify()  # OpenCV would print its errors
-        except (OSError, SyntaxError, ValueError, IndexError):
+        except OSError, SyntaxError, ValueError, IndexError:
             raise UnreadableFrameError(f"{file} is missing or damaged") from None
         pixels = np.frombuffer(data, np.uint8)
         return np.asarray(cv2.imdecode(pixels, cv2.IMREAD_COLOR_RGB | cv2.IMREAD_ANYDEPTH))
@@ -187,7 +185,7 @@ class FrameStore:
         try:
             positions = json.loads(read_file(file)) if file.exists() else []
             return [shot_start + int(position) for position in positions]
-        except (ValueError, TypeError, OverflowError):
+        except ValueError, TypeError, OverflowError:
             raise WorkspaceError(f"{file} is damaged; delete the file and run again") from None
 
     def save_split(self, shot_start: int, starts: list[int]) -> None:

@@ -1,7 +1,5 @@
 """The description of a job: the paths and settings that the user has given."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Reads the input files of a job, and builds an `Engine` for each look from their contents."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection, Generator, Iterable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """`Layout`: which files of a workspace hold the frames of a job."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from itertools import pairwise

@@ -3,8 +3,6 @@
 `multiprocessing` would run the caller's script again, unless the script has a `__main__` guard.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import pickle
@@ -143,7 +141,7 @@ class LocalWorkers:
                     pickle.dump(call, process.stdin)
                     process.stdin.flush()
                     result, error = pickle.load(process.stdout)
-                except (OSError, EOFError, pickle.UnpicklingError):
+                except OSError, EOFError, pickle.UnpicklingError:
                     worker.close()
                     continue
                 if error is not None:

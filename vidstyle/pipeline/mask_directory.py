@@ -1,7 +1,5 @@
 """The tracked masks of one object, as image files from which interrupted tracking resumes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator
 from itertools import chain, dropwhile, islice
 from pathlib import Path

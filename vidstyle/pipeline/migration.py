@@ -5,8 +5,6 @@ running then reuses them like any others. Checkpoints are not converted, so an u
 on from its last frame.
 """
 
-from __future__ import annotations
-
 import ast
 import hashlib
 import json

@@ -1,7 +1,5 @@
 """Tells the files that jobs write into a workspace from those that a user has put there."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Exports frames for an artist to paint over, and finds the files of the paintings."""
 
-from __future__ import annotations
-
 import logging
 import re
 from bisect import bisect_left

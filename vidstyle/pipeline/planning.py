@@ -1,7 +1,5 @@
 """Decides which frames of a job its workspace holds already. Resuming and revising are the same."""
 
-from __future__ import annotations
-
 import shutil
 from typing import NamedTuple
 

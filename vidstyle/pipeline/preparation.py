@@ -1,7 +1,5 @@
 """Records the state of a job's input files, and resolves the job's render format, once."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from pathlib import Path
 

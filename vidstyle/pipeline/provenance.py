@@ -4,8 +4,6 @@ The records lie in the user's cache, so the output directory holds nothing but o
 named after the content of its output, which may therefore be moved. It holds only digests.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import logging

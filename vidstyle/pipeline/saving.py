@@ -1,7 +1,5 @@
 """Saves stylized frames in background threads, while the optimiser continues."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from concurrent.futures import Future, wait
 

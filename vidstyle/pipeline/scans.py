@@ -1,7 +1,5 @@
 """Finds and scans the shots of a job's input, and saves the scans for the next run."""
 
-from __future__ import annotations
-
 import hashlib
 import logging
 from collections.abc import Iterable, Iterator

@@ -6,8 +6,6 @@ another worker resumes from the last checkpoint. A chunk whose frames are all sa
 not encoded when the job starts or when the other tasks have ended, gets its own encoding task.
 """
 
-from __future__ import annotations
-
 import logging
 import math
 import os
@@ -18,7 +16,7 @@ from contextlib import ExitStack, closing, contextmanager
 from dataclasses import replace
 from functools import lru_cache
 from logging.handlers import BufferingHandler
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 from uuid import UUID, uuid4
 
 import cv2
@@ -51,7 +49,6 @@ from vidstyle.shots.scan import ShotScan
 
 logger = logging.getLogger(__name__)
 
-JobT = TypeVar("JobT", bound=Job)
 
 _MAX_LOCKED_JOBS = 128
 """Largest number of jobs of a batch that are submitted at once. Each job's lock is an open file,
@@ -223,7 +220,7 @@ def _pin_models(job: PreparedJob) -> PreparedJob:
     return job
 
 
-def on_local_device(job: JobT) -> JobT:
+def on_local_device[JobT: Job](job: JobT) -> JobT:
     """Returns the job, with the device changed to `auto` if this process lacks the job's device.
 
     The head node may have no GPU, and Ray shows each worker its own GPU as `cuda:0`.

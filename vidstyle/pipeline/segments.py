@@ -6,8 +6,6 @@ frame of the next segment. Where the style schedule shows a part of a shot as fi
 counts as a shot of its own. A frame is *unfinished* if it is neither saved nor encoded.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Generator, Iterable, Iterator
 from contextlib import closing, suppress

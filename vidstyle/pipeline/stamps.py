@@ -1,7 +1,5 @@
 """Notices when the content of an input file changes while a job runs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path

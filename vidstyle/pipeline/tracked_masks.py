@@ -1,7 +1,5 @@
 """Mask tracking: extends an object's mask from a few frames to every frame of a video."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterator, Mapping
 from functools import cache, partial
@@ -70,7 +68,7 @@ def track_masks(job: PreparedJob, store: FrameStore, progress: Progress) -> None
         try:
             job.stamps.check_all()
             _check_presence(source, settings, number, store)
-        except (MediaError, NothingSelectedError):
+        except MediaError, NothingSelectedError:
             # The next run must neither mix two versions of a file, nor accept the empty masks.
             keys = {masks.path.name for masks in missing.values()}
             root = store.directory / "masks"

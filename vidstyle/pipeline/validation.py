@@ -1,7 +1,5 @@
 """Validates the paths and settings of a job, without loading torch."""
 
-from __future__ import annotations
-
 import logging
 import sys
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """The interface of the workers that run a job's tasks, and the choice between the two kinds."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable, Collection

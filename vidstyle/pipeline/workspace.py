@@ -24,8 +24,6 @@ Paths are built from hexadecimal keys and numbers only. Files are replaced, not 
 file can have a hard link outside the workspace.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import platform

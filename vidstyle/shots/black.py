@@ -1,7 +1,5 @@
 """Decides whether a frame is black, for cuts, the illumination gain and the colour reference."""
 
-from __future__ import annotations
-
 import cv2
 import numpy as np
 

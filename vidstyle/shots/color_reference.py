@@ -5,8 +5,6 @@ after the pixel has differed from the model for a while. Once the colours of the
 colours of the reference frame, the reference frame turns into the current frame.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import numpy as np

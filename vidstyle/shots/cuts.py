@@ -8,8 +8,6 @@ that flashes, fades and lighting have no effect.
 A shot also ends where a stable letterbox comes or goes. No other module searches for letterboxes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from itertools import chain, groupby, islice

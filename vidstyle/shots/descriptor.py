@@ -1,7 +1,5 @@
 """Computes the content descriptor, by which frames are compared; see `flow.occlusion`."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from vidstyle.color.transfer import ShotColors

@@ -10,8 +10,6 @@ dimming. An *episode* is a run of frames away from full light. An episode is jud
 counts only if it is deep, so ordinary footage has a gain of exactly 1.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import pairwise
 from typing import Any

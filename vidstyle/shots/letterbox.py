@@ -5,8 +5,6 @@ and end in a sharp edge. A fade dims all lines alike, and so gives dark scenery 
 a bright image, bars may also have several black levels, or a soft edge.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """Measures the sensor noise of a shot, so that noise does not count as motion or as a change."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Normalises frames: removes the letterbox and the illumination gain, and restores both later."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from fractions import Fraction

@@ -1,7 +1,5 @@
 """The first pass over a shot, which finds its end, illumination gain and reference frame."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from itertools import chain, islice

@@ -1,7 +1,5 @@
 """Carries the colour reference and the noise of a shot from frame to frame."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import chain, islice
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Per-frame style weights and masks, from the blend, schedule and mask settings."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from copy import copy
 from fractions import Fraction

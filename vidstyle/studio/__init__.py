@@ -16,8 +16,6 @@ Read `session` first. This module starts the server.
 - `access`: the middleware that refuses requests from other websites.
 """
 
-from __future__ import annotations
-
 import os
 import secrets
 import signal

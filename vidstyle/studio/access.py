@@ -1,7 +1,5 @@
 """Keeps other websites that are open in the user's browser away from a local studio."""
 
-from __future__ import annotations
-
 from starlette.datastructures import Headers
 from starlette.middleware import Middleware
 from starlette.middleware.trustedhost import TrustedHostMiddleware

@@ -1,7 +1,5 @@
 """The command line that is equivalent to the studio's job."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 

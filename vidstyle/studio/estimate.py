@@ -1,7 +1,5 @@
 """Estimates the run time of the studio's job from the run time of its preview."""
 
-from __future__ import annotations
-
 from vidstyle.config.settings import Settings
 from vidstyle.media.source import RenderFormat, choose_render_format
 from vidstyle.nst.schedule import plan_image

@@ -1,7 +1,5 @@
 """Collects logged warnings for the page, and words warnings and errors for it."""
 
-from __future__ import annotations
-
 import logging
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Builds the Gradio page, dispatches its events and keeps it in sync with the studio."""
 
-from __future__ import annotations
-
 import html
 from collections.abc import Callable
 from contextlib import nullcontext

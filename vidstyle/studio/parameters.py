@@ -1,7 +1,5 @@
 """The values of the studio's controls, and their translation into jobs."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property, lru_cache

@@ -3,8 +3,6 @@
 A *stroke* in this module is the path of one such click or drag, not a brush stroke of the style.
 """
 
-from __future__ import annotations
-
 import math
 import tempfile
 from collections.abc import Iterator, Sequence
@@ -199,9 +197,11 @@ def _sample_stroke(stroke: Sequence[Sequence[float]], aspect_ratio: float) -> li
     if all(_is_near(point, points[:1]) for point in points):
         return points[:1]
     xs, ys, _ = np.transpose(points)
-    lengths = np.cumsum([0, *map(math.dist, points, points[1:])])
+    lengths = np.cumsum([0, *map(math.dist, points[:-1], points[1:], strict=True)])
     samples = np.multiply(_STROKE_SAMPLES, lengths[-1])
-    return [*map(Point, np.interp(samples, lengths, xs), np.interp(samples, lengths, ys))]
+    return [
+        *map(Point, np.interp(samples, lengths, xs), np.interp(samples, lengths, ys), strict=True)
+    ]
 
 
 def _is_near(point: Point, others: Sequence[Point]) -> bool:

@@ -1,7 +1,5 @@
 """The server-side state of the studio, and the event handlers that change it."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import CancelledError, ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """The studio's background tasks: a preview of one frame, and stylization of the whole input."""
 
-from __future__ import annotations
-
 from concurrent.futures import CancelledError
 from dataclasses import replace
 from itertools import chain

@@ -1,7 +1,5 @@
 """The components of the page, from top to bottom, as a function of the studio's state."""
 
-from __future__ import annotations
-
 import html
 from collections.abc import Callable
 from functools import cache, partial

@@ -1,7 +1,5 @@
 """`Stylizer`, the API for images and frames in memory."""
 
-from __future__ import annotations
-
 import logging
 import math
 from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence, Set
@@ -12,7 +10,7 @@ from functools import cache, partial
 from itertools import chain
 from numbers import Real
 from pathlib import Path
-from typing import Any, TypeVar, cast, overload
+from typing import Any, cast, overload
 
 import numpy as np
 import torch
@@ -74,7 +72,6 @@ logger = logging.getLogger(__name__)
 
 Masks = MaskLike | Sequence[MaskLike]
 """A single mask, or a sequence of masks that assigns styles to regions."""
-ImageT = TypeVar("ImageT", Image.Image, AnyArray, torch.Tensor)
 
 
 class Stylizer:
@@ -157,7 +154,7 @@ class Stylizer:
         self, image: PathLike, *, mask: Masks = ..., on_step: StepCallback | None = ...
     ) -> Image.Image: ...
     @overload
-    def __call__(
+    def __call__[ImageT: (Image.Image, AnyArray, torch.Tensor)](
         self, image: ImageT, *, mask: Masks = ..., on_step: StepCallback | None = ...
     ) -> ImageT: ...
     def __call__(self, image: Any, *, mask: Masks = (), on_step: StepCallback | None = None) -> Any:

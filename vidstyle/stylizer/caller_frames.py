@@ -1,7 +1,5 @@
 """The caller's images on their way to the engine: converted, checked, and read ahead."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Set
 from contextlib import suppress

@@ -1,13 +1,11 @@
 """Splits frames that can be read only once into shots, and scans and stylizes each shot."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator, Iterator, Mapping
 from contextlib import closing, contextmanager
 from dataclasses import replace
 from functools import partial
 from itertools import chain, islice
-from typing import Any, TypeVar
+from typing import Any
 
 from vidstyle.config.settings import Settings
 from vidstyle.config.shot_looks import choose_look
@@ -28,10 +26,8 @@ from vidstyle.types import (
     Shot,
 )
 
-Result = TypeVar("Result")
 
-
-def stylize_shots(
+def stylize_shots[Result](
     frames: Iterator[Frame],
     settings: Settings,
     indices: Mapping[int, int],

@@ -1,7 +1,5 @@
 """Masks the captions of a frame, which are kept as filmed, and follows them through a shot."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ The probe is a logistic regression on frozen features, as in section 7.4 of Oqua
 `benchmarks/people.py` fits the probe, and `docs/people.md` gives the data and the accuracy.
 """
 
-from __future__ import annotations
-
 import logging
 import math
 from functools import cache
@@ -189,7 +187,7 @@ def prepare_image(frame: FloatArray, patch_px: float) -> FloatArray:
         frame: (h, w, 3) in [0, 1]. The result has the same range.
         patch_px: the side, in pixels of `frame`, of the square that becomes one patch.
     """
-    stretched = (frame - frame.min()) / max(np.ptp(frame), _MIN_VALUE_RANGE)
+    stretched = (frame - frame.min()) / max(float(np.ptp(frame)), _MIN_VALUE_RANGE)
     height, width = (PATCH_PX * max(round(side / patch_px), 1) for side in size_of(frame))
     return resize(stretched, (height, width)).clip(0, 1)
 

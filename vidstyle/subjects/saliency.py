@@ -4,8 +4,6 @@ People and salient objects get a high content weight, so that they keep their sh
 background is stylized more freely. Saliency is a factor on the weight of the content loss.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from functools import cached_property

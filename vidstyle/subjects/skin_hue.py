@@ -1,7 +1,5 @@
 """Finds the pixels that have the colour of skin."""
 
-from __future__ import annotations
-
 import cv2
 import numpy as np
 

@@ -7,8 +7,6 @@ a whole, since a single shape of Arabic or Chinese need not look like a letter.
 An `image` is one channel, (H, W), in which the letters are light: dark text is inverted first.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Traces the strokes of a line that `text_lines` has found, including its faint letters."""
 
-from __future__ import annotations
-
 import cv2
 import numpy as np
 

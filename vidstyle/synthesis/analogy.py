@@ -8,8 +8,6 @@ The search runs at the working resolution, (h, w), on a grid of nodes. The paint
 render size, (H, W).
 """
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
@@ -220,7 +218,8 @@ class Analogy:
         result = np.zeros((len(pixels), source.shape[2]), np.float32)
         for step in _NEIGHBORS:
             patches = _gather(source, pixels + _gather(offsets, nodes + step))
-            result += windows[step[0]][:, :1] * windows[step[1]][:, 1:] * patches
+            row, column = step.tolist()
+            result += windows[row][:, :1] * windows[column][:, 1:] * patches
         return result
 
 

@@ -1,7 +1,5 @@
 """Assigns each patch of an image to a similar style patch, and favours the rarely used ones."""
 
-from __future__ import annotations
-
 import torch
 from torch import Tensor
 

@@ -1,7 +1,5 @@
 """Cuts rotated square patches out of an image, (1, 3, H, W), and pastes patches onto a grid."""
 
-from __future__ import annotations
-
 from functools import lru_cache
 from typing import NamedTuple
 

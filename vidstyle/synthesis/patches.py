@@ -8,8 +8,6 @@ Transport in Patch Space"). Patches are compared and pasted in the direction of 
 that strokes follow the forms of the content.
 """
 
-from __future__ import annotations
-
 import math
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Scales a style image so that the strokes suit the size of a content image."""
 
-from __future__ import annotations
-
 import math
 from functools import cache, cached_property, partial
 

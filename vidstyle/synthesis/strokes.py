@@ -5,8 +5,6 @@ cells, and each patch covers two cells along each side. Patches are matched by t
 thumbnails of their centres. Images are (1, 3, H, W) in [0, 1].
 """
 
-from __future__ import annotations
-
 import math
 
 import numpy as np

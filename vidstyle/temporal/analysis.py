@@ -1,7 +1,5 @@
 """Per-frame analysis before stylization: content descriptor and optical flow."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from fractions import Fraction
 from functools import partial

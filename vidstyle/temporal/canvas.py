@@ -4,8 +4,6 @@ To add a map that follows the scene, add its name to `Map`. The map starts at 0,
 blended with the strokes, and is saved in checkpoints.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import IntEnum, auto
 from typing import NamedTuple

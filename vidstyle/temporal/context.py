@@ -1,7 +1,5 @@
 """The settings, estimators and callbacks with which a shot is stylized."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 

@@ -7,8 +7,6 @@ frame's detail, the stylized frame shows outdated text, lips or eyes.
 In this module, `working_size` is the working resolution, (h, w), which sets the filter sizes.
 """
 
-from __future__ import annotations
-
 import math
 
 import cv2

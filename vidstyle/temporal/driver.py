@@ -5,8 +5,6 @@ that have changed, without letterbox and illumination gain. This module puts bot
 and fills in the black and repeated frames.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Splits a shot into keyframe intervals, which decides which frames are keyframes."""
 
-from __future__ import annotations
-
 import logging
 import sys
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Gives the new pixels of a frame the paint that the user's paintings have for such pixels."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from vidstyle.progress import timed

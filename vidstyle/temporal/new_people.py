@@ -5,8 +5,6 @@ was warped along with the strokes, and the hue of skin. The detector only breaks
 hue of its own, and is told by the colour of the hair nearby.
 """
 
-from __future__ import annotations
-
 import numpy as np
 
 from vidstyle.flow.occlusion import clean_mask, extract_skin_hue

@@ -35,8 +35,6 @@ step counts and loss weights are in `nst.schedule`, and the method without keyfr
 Each pixel has one flow vector, so in a dissolve or a reflection the strokes follow one layer only.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import closing
 from itertools import islice
@@ -191,7 +189,9 @@ def _fill_new_pixels(
         if optimizer.context.settings.keeps_subjects and not frame.shot.paintings:
             new, region = np.maximum(new, missed), np.maximum(region, missed)
         kept = canvas.people.transform(lambda mask: (1 - new) * mask)
-        content = optimizer.build_content(frame, People(*map(np.maximum, people, kept)))
+        content = optimizer.build_content(
+            frame, People(*map(np.maximum, people, kept, strict=True))
+        )
         start = WarmStart(warped, update=new, reinitialize=np.ceil(region))
         canvas = optimizer.initialize_new_pixels(frame, canvas, start, people, content)
         image = canvas.to_working_image()

@@ -6,8 +6,6 @@ Lighting, shadows and snow therefore need no special handling. Colours are compa
 resolution, and structures that are too thin for that resolution at the render size.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 import cv2

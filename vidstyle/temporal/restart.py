@@ -1,7 +1,5 @@
 """Chooses the pixels of a keyframe that restart from the content image, and so get new strokes."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import cv2

@@ -17,8 +17,6 @@ repeated frames. The first frame, and the frames that lead up to a painting or t
 go through `propagation.stylize_interval`.
 """
 
-from __future__ import annotations
-
 import numpy as np
 
 from vidstyle.flow.occlusion import disocclusion_mask, weight_earlier_frames
@@ -56,7 +54,7 @@ def stylize_frame(
     # c is 0 where the two flows disagree, and on motion boundaries (eq. 5 and 6).
     # Our flow is cruder than the paper's, so c is also 0 where the content does not match.
     # Each pixel is tied only to the nearest result that shows the pixel (eq. 10).
-    targets = [*map(TemporalTarget, images, weight_earlier_frames(flows, matches))]
+    targets = [*map(TemporalTarget, images, weight_earlier_frames(flows, matches), strict=True)]
 
     # Minimise the content, style and temporal losses (eq. 7 and 9).
     start = WarmStart(images[0], update=np.ones_like(new), reinitialize=new, targets=targets)

@@ -8,8 +8,6 @@ Warping weakens only the fine band. People get new strokes in every keyframe, an
 sets of strokes weakens the coarse band too.
 """
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import cv2

@@ -4,8 +4,6 @@ These references, the previous frame and the keyframes, are warped to the frame 
 and averaged (`blend_references`). `find_new_pixels` then masks what no reference shows.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 

@@ -5,8 +5,6 @@ only adds objects that the tracked mask lacks, so a tracked object does not chan
 again. A new object is tracked backwards too, to the frame in which it appeared or was lost.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Collection, Iterable, Iterator
 from fractions import Fraction

@@ -4,8 +4,6 @@ The results are *coarse masks*: boolean arrays, (h, w), at the reduced size that
 returns. `matte` upsamples a coarse mask to a soft alpha matte at the image's size.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import lru_cache
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Tracks an object through a shot: with SAM 2 in every second frame, and optical flow between."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 import numpy as np
