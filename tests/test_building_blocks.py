@@ -59,7 +59,6 @@ def test_gradient_matches_finite_differences(name):
 
 
 def test_network_takes_batches_and_converts_without_changing_the_cached_one(network):
-    """The images are large enough for the Winograd convolution, which takes only float32."""
     (images,) = random_batches([(3, 32, 32)])
 
     def run(model, batch):

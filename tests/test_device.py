@@ -167,12 +167,6 @@ def fails_on_mps(operator, args):
     return operator in BROKEN_ON_MPS or (operator is aten.grid_sampler_2d.default and args[2] == 2)
 
 
-@pytest.fixture(autouse=True)
-def direct_convolutions(monkeypatch):
-    """Makes the CPU round like the simulated device, which has no Winograd convolution."""
-    monkeypatch.setattr("vidstyle.networks.convolution._WINOGRAD_MIN_PIXELS", float("inf"))
-
-
 @pytest.fixture(params=["cuda", "mps"], ids="{}-like".format)
 def simulator(request, monkeypatch):
     if request.param in _MAX_SHRINK_FACTORS:

@@ -4,14 +4,13 @@ import pytest
 import torch
 from torch.nn import functional
 
-from vidstyle.networks.convolution import FrozenConvolution, _has_winograd
+from vidstyle.networks.convolution import FrozenConvolution
 from vidstyle.ops.filters import box_blur
 from vidstyle.ops.resize import resize
 
 
-@pytest.mark.skipif(not _has_winograd(), reason="needs NNPACK and AVX2")
 @pytest.mark.parametrize("size", [(32, 32), (29, 47)])
-def test_winograd_equals_direct_convolution(size):
+def test_frozen_convolution_replicates_the_border(size):
     generator = torch.Generator().manual_seed(0)
     weight, bias, image, upstream = (
         torch.randn(shape, generator=generator)
@@ -20,19 +19,10 @@ def test_winograd_equals_direct_convolution(size):
     weight /= 24  # gives outputs of unit variance
     image.requires_grad_()
     result = FrozenConvolution(weight, bias)(image)
-    assert "Winograd" in result.grad_fn.name()
     expected = functional.conv2d(functional.pad(image, (1, 1, 1, 1), "replicate"), weight, bias)
     torch.testing.assert_close(result, expected, atol=1e-3, rtol=0)
     gradients = [torch.autograd.grad(output, image, upstream) for output in (result, expected)]
     torch.testing.assert_close(*gradients, atol=1e-3, rtol=0)
-
-
-def test_falls_back_to_conv2d_without_the_private_function(monkeypatch):
-    monkeypatch.delattr(torch, "_nnpack_spatial_convolution", raising=False)
-    monkeypatch.setattr("vidstyle.networks.convolution._has_winograd", _has_winograd.__wrapped__)
-    convolution = FrozenConvolution(torch.ones(64, 64, 3, 3), torch.zeros(64))
-    result = convolution(torch.ones(1, 64, 32, 32))
-    torch.testing.assert_close(result, torch.full((1, 64, 32, 32), 64 * 9.0))
 
 
 @pytest.mark.parametrize("size", [(3, 4), (20, 31)])
