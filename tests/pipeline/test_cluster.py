@@ -45,7 +45,7 @@ def test_cluster_needs_ray(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> N
     monkeypatch.setenv("RAY_ADDRESS", "auto")
     monkeypatch.setitem(sys.modules, "ray", None)
     style = make_style(tmp_path / "style.png")
-    with pytest.raises(UsageError, match=r"pip install 'ray>=2\.59'"):
+    with pytest.raises(UsageError, match=r"pip install 'ray>=2\.61'"):
         stylize(style, style, tmp_path / "out.png", workers=1)
 
 

@@ -80,7 +80,7 @@ def run_studio(argv: Sequence[str]) -> None:
         read_style_size(style)
     if find_spec("gradio") is None:
         raise UsageError(
-            "the studio requires Gradio and Transformers: pip install gradio 'transformers>=5.1'"
+            "the studio requires Gradio and Transformers: pip install gradio 'transformers>=5.27'"
         )
     log_to_terminal()
 

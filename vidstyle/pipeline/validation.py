@@ -220,4 +220,6 @@ def check_workers(workers: int | None) -> None:
     if workers < 1:
         raise UsageError(f"--workers: must be at least 1, got {workers}")
     if uses_cluster() and find_spec("ray") is None:
-        raise UsageError("RAY_ADDRESS names a cluster: pip install 'ray>=2.59', or unset it")
+        raise UsageError(
+            "RAY_ADDRESS names a cluster: pip install 'ray>=2.61' in Python 3.14, or unset it"
+        )

@@ -18,5 +18,5 @@ def check_installed() -> None:
     """Raises UsageError if Transformers, which runs SAM 2, is missing. Does not load torch."""
     if find_spec("transformers") is None:
         raise UsageError(
-            "selecting and tracking objects requires Transformers: pip install 'transformers>=5.1'"
+            "selecting and tracking objects requires Transformers: pip install 'transformers>=5.27'"
         )
