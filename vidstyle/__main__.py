@@ -1,6 +1,5 @@
 """Entry point of `vidstyle` and `python -m vidstyle`."""
 
-import gc
 import io
 import os
 import signal
@@ -44,7 +43,6 @@ def main() -> int:
 
     exit_code = cli.main()
     signal.signal(signal.SIGINT, signal.SIG_IGN)
-    gc.freeze()  # or Python's shutdown would search torch's objects for half a second
     return exit_code
 
 

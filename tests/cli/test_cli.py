@@ -247,6 +247,14 @@ def test_stylization_and_quiet_batch(files, capsys):
 
 
 @pytest.mark.slow
+def test_quiet_process_ends_without_a_word(files):
+    # Adam imports Triton, if it is installed, which reports objects that outlive the interpreter.
+    command = ["style.jpg", "style.jpg", "-o", "a.png", "-q", *fast_flags(), "--optimizer", "adam"]
+    result = subprocess.run([sys.executable, "-m", "vidstyle", *command], capture_output=True)
+    assert (result.returncode, result.stdout, result.stderr) == (0, b"", b"")
+
+
+@pytest.mark.slow
 def test_verbose_logs_device_model_shots_and_stage_times(files, capsys):
     command = ["clip.mp4", "style.jpg", "-o", "a.mp4", "-y", *fast_flags()]
     # A new process, because the model is loaded, and logged, only once per process.
