@@ -240,7 +240,8 @@ def test_format_applies_to_all_but_photos(mixed, tmp_path):
     assert sorted(output.name for output in outputs) == names
     for output in set(outputs) - {tmp_path / "out" / "c.jpg"}:
         with av.open(str(output)) as video:
-            assert (video.streams.video[0].codec.name, video.streams[0].frames) == ("prores", 2)
+            stream = video.streams.video[0]
+            assert (stream.codec_context.codec.name, stream.frames) == ("prores", 2)
     assert batch(format=".MOV") == []
     names = ["a.MOV.gif", "a.mp4.gif", "b.gif", "shot_1.gif"]
     assert sorted(output.name for output in batch(format="gif")) == names
