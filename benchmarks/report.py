@@ -21,8 +21,9 @@ import tempfile
 import time
 from collections.abc import Iterator
 from concurrent.futures import ProcessPoolExecutor
-from contextlib import ExitStack, contextmanager, nullcontext, redirect_stderr, redirect_stdout
+from contextlib import contextmanager, nullcontext, redirect_stderr, redirect_stdout
 from pathlib import Path
+from unittest.mock import patch
 
 import numpy as np
 
@@ -62,12 +63,9 @@ healthy CPU, and TF32 keeps three more bits."""
 @contextmanager
 def disable_tf32() -> Iterator[None]:
     """Makes NVIDIA cards compute in full float32, like the CPU that has made the golden files."""
-    import torch
+    from vidstyle.device import CUDA_FLAGS
 
-    with ExitStack() as stack:
-        for backend in torch.backends.cudnn, torch.backends.cuda.matmul:
-            stack.callback(setattr, backend, "allow_tf32", backend.allow_tf32)
-            backend.allow_tf32 = False
+    with patch.dict(CUDA_FLAGS, {"cudnn.conv.fp32_precision": "ieee"}):
         yield
 
 
@@ -76,7 +74,7 @@ def stylize_golden_case(
 ) -> np.ndarray:
     """Returns the frames of a case one below the other, as the golden file has them.
 
-    With `tf32`, torch keeps its own settings for TF32, as in a real job.
+    With `tf32`, NVIDIA cards convolve in TF32, as in a real job.
     """
     from vidstyle import Stylizer
 

@@ -1,11 +1,9 @@
-"""Tests stylization on a simulated GPU.
+"""Tests stylization on the simulated GPU of `tests.simulation`.
 
-Tensors on the "fake" device keep their values on the CPU but, as on a GPU, cannot be mixed with CPU
-tensors. The device also has the known faults of CUDA or MPS, as of PyTorch 2.6 to 2.13. Issue
-numbers refer to pytorch/pytorch.
+The CPU's results to compare with come from torch's kernels too. `tests/ops/test_kernels.py`
+compares those with OpenCV's.
 """
 
-from collections import Counter
 from fractions import Fraction
 from functools import cache
 from unittest.mock import Mock
@@ -14,167 +12,31 @@ import cv2
 import numpy as np
 import pytest
 import torch
-from torch.utils._python_dispatch import TorchDispatchMode
-from torch.utils._pytree import tree_iter, tree_map
-from torch.utils.backend_registration import _setup_privateuseone_for_python_backend
 
 from benchmarks import report
 from tests.helpers import make_engine, random_blocks, stack_images, to_frames
+from tests.people import find_people
 from tests.pipeline.helpers import stylize_still
 from tests.scenes import Scene, procedural_image
+from tests.simulation import FAKE, FakeDevice, simulate
 from vidstyle.blocks import gram, non_occlusion_mask, warp
 from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
 from vidstyle.media.images import read_image
 from vidstyle.nst import optimizers
+from vidstyle.ops.assignment import assign_patches
 from vidstyle.ops.filters import box_blur
-from vidstyle.ops.resize import _MAX_SHRINK_FACTORS, resize
+from vidstyle.ops.resize import resize
 from vidstyle.ops.sinkhorn import SinkhornTransport
 from vidstyle.subjects.captions import CaptionHistory
-from vidstyle.subjects.people import find_people
-from vidstyle.synthesis.assignment import assign_patches
 from vidstyle.types import Frame, to_float
-
-aten = torch.ops.aten
-_setup_privateuseone_for_python_backend("fake")
-CPU, FAKE = torch.device("cpu"), torch.device("fake", 0)
-CUDA_SHRINK_LIMITS = {  # issue 103589
-    aten._upsample_bilinear2d_aa.default: 94,
-    aten._upsample_bicubic2d_aa.default: 47,
-}
-BROKEN_ON_MPS = {
-    aten._linalg_eigh.default,
-    aten.col2im.default,  # fold
-    aten._upsample_bicubic2d_aa.default,
-    aten._upsample_bicubic2d_aa_backward.default,
-    aten._upsample_bilinear2d_aa_backward.default,
-    aten.multinomial.default,  # issues 178579, 136623
-}
-BROKEN_DTYPES_ON_MPS = {torch.float64, torch.uint16}  # issue 176296
-
-
-class FakeTensor(torch.Tensor):
-    """A tensor on the fake device, backed by the CPU tensor `values`."""
-
-    device = property(lambda self: FAKE)
-
-    @staticmethod
-    def __new__(cls, values):
-        meta = torch.empty_strided(values.shape, values.stride(), dtype=values.dtype, device="meta")
-        self = torch.Tensor._make_subclass(
-            cls, meta, False, dispatch_device=True, device_for_backend_keys=FAKE
-        )
-        self.values = values
-        return self
-
-    @classmethod
-    def __torch_dispatch__(cls, operator, types, args=(), kwargs=None):
-        raise AssertionError("used outside FakeDevice")
-
-    def numpy(self):
-        raise TypeError("copy it to the CPU first")
-
-
-class FakeDevice(TorchDispatchMode):
-    """Runs the operators of the fake device on the CPU, and checks their devices and dtypes."""
-
-    def __init__(self, backend):
-        super().__init__()
-        self.backend = backend
-        self.counts = Counter()
-        self.convolution_shapes = set()
-        self.generator = torch.Generator().manual_seed(0)
-
-    @classmethod
-    def _should_skip_dynamo(cls):
-        return False  # avoids importing torch's compiler, which takes seconds
-
-    def __torch_dispatch__(self, operator, types, args=(), kwargs=None):
-        if operator is torch.ops.prim.device.default:
-            return FAKE
-        kwargs = kwargs or {}
-        tensors = [value for value in tree_iter((args, kwargs)) if isinstance(value, torch.Tensor)]
-        wrappers = {
-            id(tensor.values): tensor for tensor in tensors if isinstance(tensor, FakeTensor)
-        }
-        is_copy = operator in (aten.copy_.default, aten._to_copy.default)
-        if wrappers and not is_copy:
-            cpu_tensors = [
-                tensor for tensor in tensors if not isinstance(tensor, FakeTensor) and tensor.dim()
-            ]
-            assert not cpu_tensors, f"{operator} mixes devices"
-            self.counts["operators"] += 1
-            fails = fails_on_cuda if self.backend == "cuda" else fails_on_mps
-            assert not fails(operator, args), f"{operator} fails on {self.backend}"
-        if operator is aten.copy_.default:
-            is_fake = isinstance(args[0], FakeTensor)
-        else:
-            requested = kwargs.get("device")
-            is_fake = bool(wrappers) if requested is None else requested.type == FAKE.type
-        if is_copy:
-            is_from_device = isinstance(tensors[-1], FakeTensor)
-            self.counts["reads"] += is_from_device and not is_fake
-            self.counts["uploads"] += is_fake and not is_from_device
-        elif wrappers and operator in (aten._local_scalar_dense.default, aten.nonzero.default):
-            self.counts["reads"] += 1
-        elif wrappers and operator is aten.mm.default:
-            self.counts["products"] += 1
-        elif wrappers and operator is aten.convolution.default:
-            self.convolution_shapes.add((args[0].shape, args[1].shape))
-        args, kwargs = tree_map(unwrap, (args, kwargs))
-
-        def wrap(value):
-            if not is_fake or not isinstance(value, torch.Tensor):
-                return value
-            assert self.backend == "cuda" or value.dtype not in BROKEN_DTYPES_ON_MPS, (
-                f"{operator} returns {value.dtype}"
-            )
-            if id(value) in wrappers:  # an in-place operator returns the same tensor
-                return wrappers[id(value)]
-            return FakeTensor(value)
-
-        result = operator(*args, **kwargs)
-        is_cuda = is_fake and self.backend == "cuda"
-        if is_cuda and operator is aten.replication_pad2d_backward.default:
-            # Atomic additions round differently in every run.
-            result *= 1 + 1e-7 * torch.randn(result.shape, generator=self.generator)
-        return tree_map(wrap, result)
-
-
-def unwrap(value):
-    if isinstance(value, torch.device):
-        return CPU
-    return value.values if isinstance(value, FakeTensor) else value
-
-
-def fails_on_cuda(operator, args):
-    if operator not in CUDA_SHRINK_LIMITS:
-        return False
-    sides = zip(args[0].shape[-2:], args[1], strict=True)
-    return any(side / output > CUDA_SHRINK_LIMITS[operator] for side, output in sides)
-
-
-def fails_on_mps(operator, args):
-    if operator is aten.bmm.default:  # issue 195163, also in PyTorch 2.14
-        return args[0].shape[-1] >= 32767
-    if operator is aten.avg_pool2d_backward.default:  # issue 175190
-        return any(
-            tensor.is_contiguous(memory_format=torch.channels_last) and not tensor.is_contiguous()
-            for tensor in args[:2]
-        )
-    if operator is aten._adaptive_avg_pool2d.default:
-        return any(side % output for side, output in zip(args[0].shape[-2:], args[1], strict=True))
-    return operator in BROKEN_ON_MPS or (operator is aten.grid_sampler_2d.default and args[2] == 2)
 
 
 @pytest.fixture(params=["cuda", "mps"], ids="{}-like".format)
 def simulator(request, monkeypatch):
-    if request.param in _MAX_SHRINK_FACTORS:
-        monkeypatch.setitem(_MAX_SHRINK_FACTORS, "fake", _MAX_SHRINK_FACTORS[request.param])
-    torch._C._set_only_lift_cpu_tensors(True)
-    with FakeDevice(request.param) as mode:
-        yield mode
-    torch._C._set_only_lift_cpu_tensors(False)
+    monkeypatch.setattr("vidstyle.ops.dispatch.uses_cpu_kernels", lambda _: False)
+    with simulate(request.param) as device:
+        yield device
 
 
 @pytest.fixture
@@ -262,8 +124,6 @@ def test_masks_of_people_and_captions_match_cpu_result(device, monkeypatch):
         return assign_patches(*arguments)
 
     monkeypatch.setattr("vidstyle.synthesis.patches.assign_patches", record)
-    # A GPU searches all patches, whereas a CPU would search shortlists.
-    monkeypatch.setattr("vidstyle.synthesis.assignment._MAX_EXHAUSTIVE_SCORES", float("inf"))
     result = stylize_captioned_portrait(device)
     assert any(damping.device == FAKE and damping.cpu().any() for damping in dampings)
     error = np.abs(result - stylize_captioned_portrait("cpu"))
@@ -329,7 +189,7 @@ def test_gram_matrices_of_large_activations_are_correct(device):
 def test_mps_cache_is_emptied_now_and_then(name, expected, temporal_weight, monkeypatch):
     """Black frames are passed through, so they need no real device."""
     engine = make_engine(temporal_weight=temporal_weight)
-    engine.device, engine._style_bank = torch.device(name), Mock()
+    engine.device, engine._style_bank, engine._detector = torch.device(name), Mock(), "none"
     finished, emptied_at = [], []
     monkeypatch.setattr(torch.mps, "empty_cache", lambda: emptied_at.append(len(finished)))
     for result in engine.stylize_shot(to_frames([np.zeros((32, 32, 3), np.uint8)] * 52)):
@@ -399,5 +259,5 @@ def test_patch_search_of_1080p_takes_few_calls():
         transport = SinkhornTransport(targets.to(FAKE), targets.to(FAKE), sigma=0.1)
         damping = torch.zeros(len(points)).to(FAKE)
         best = assign_patches(points.to(FAKE), targets.to(FAKE), transport.potential, damping).cpu()
-    assert 10 < device.counts["products"] < 100
+    assert 0 < device.counts["products"] < 100
     assert (best == (points[:, 0] > 0.5)).float().mean() > 0.999

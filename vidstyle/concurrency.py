@@ -5,15 +5,16 @@ Threads give real parallelism here, because OpenCV, NumPy, PyAV and torch releas
 
 import os
 from collections import deque
-from collections.abc import Callable, Generator, Iterable
+from collections.abc import Callable, Generator, Iterable, Sequence
 from concurrent.futures import CancelledError, Future, ThreadPoolExecutor
+from contextlib import ExitStack
 from contextvars import ContextVar, copy_context
 from threading import Event
 from typing import Any, Self
 
 from vidstyle.runtime import count_machine_cores
 
-_MAX_POOL_THREADS = 4
+_MAX_POOL_THREADS = 8
 """Most threads in a pool. Each thread holds whole frames, so memory would grow with the cores."""
 
 stop_conditions: ContextVar[tuple[Callable[[], bool], ...]] = ContextVar("stop", default=())
@@ -98,9 +99,40 @@ def parallel_map[Item, Result](
             in order, so `function` may keep state between them.
     """
     threads = threads or thread_count()
-    with TaskQueue[Result](threads) as pool:
-        for index, item in enumerate(items):
-            pool.submit(function, item)
-            if index >= (threads if count is None else count):
-                yield next(pool.results())
-        yield from pool.results()
+    return run_stages([(function, threads)], items, threads if count is None else count)
+
+
+def run_stages(
+    stages: Sequence[tuple[Callable[[Any], Any], int]], items: Iterable[Any], count: int
+) -> Generator[Any]:
+    """Passes each item through several functions, and yields the results as `parallel_map` does.
+
+    Args:
+        stages: each function, with the size of its own pool. A function gets the result of the
+            function before.
+        count: the number of results that are computed ahead.
+    """
+
+    def run_after(function: Callable[[Any], Any], earlier: Future[Any]) -> Any:
+        return function(earlier.result())
+
+    def submit(item: Any) -> None:
+        future = pools[0].submit(stages[0][0], item)
+        for pool, (function, _) in zip(pools[1:], stages[1:], strict=True):
+            future = pool.submit(run_after, function, future)
+
+    def take_result() -> Any:
+        return [next(pool.results()) for pool in pools][-1]
+
+    with ExitStack() as stack:
+        # The first pool is closed first, so that the others stop waiting for it.
+        pools = [stack.enter_context(TaskQueue[Any](threads)) for _, threads in stages[::-1]][::-1]
+        pending = 0
+        for item in items:
+            submit(item)
+            if pending < count:
+                pending += 1
+            else:
+                yield take_result()
+        for _ in range(pending):
+            yield take_result()

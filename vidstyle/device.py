@@ -2,16 +2,30 @@
 
 import logging
 import os
+import shutil
+import subprocess
 import warnings
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from functools import cache
+from operator import attrgetter
 
 import torch
 
 from vidstyle.errors import UsageError
 
 logger = logging.getLogger(__name__)
+
+CUDA_FLAGS = {
+    "cudnn.enabled": True,
+    "cudnn.benchmark": False,  # would choose kernels by their speed at the time
+    "cudnn.deterministic": True,
+    "cudnn.conv.fp32_precision": "tf32",
+    "cuda.matmul.fp32_precision": "ieee",  # the positions of patches need all of float32
+}
+"""The attributes of `torch.backends` with which jobs run, whatever the caller has chosen."""
+_CUDA_ADVICE = "install a build of torch for your card and driver from pytorch.org/get-started"
+"""What to do if torch cannot use an NVIDIA card."""
 
 
 def available_devices() -> list[str]:
@@ -51,15 +65,33 @@ def _choose_working_device(name: str) -> str:
 
     torch lists a card as available even if its build has no kernels for that card.
     """
+    is_hidden = os.getenv("CUDA_VISIBLE_DEVICES") in ("", "-1")
+    if name == "cpu" and not is_hidden and _has_nvidia_card():
+        logger.warning("using the CPU, since torch cannot use the NVIDIA card; %s", _CUDA_ADVICE)
     try:
         with warnings.catch_warnings(action="ignore"):  # torch explains such a card at length
             ones = torch.ones(1, 1, 3, 3, device=name)
             torch.nn.functional.conv2d(ones, ones).cpu()  # the copy waits for the result
     except (RuntimeError, AssertionError) as error:
         reason = str(error).partition("\n")[0]
-        logger.warning("--device auto: using the CPU, since %s fails: %s", name, reason)
+        advice = f"; {_CUDA_ADVICE}" if "no kernel image" in reason else ""
+        logger.warning("--device auto: using the CPU, since %s fails: %s%s", name, reason, advice)
         return "cpu"
     return name
+
+
+def _has_nvidia_card() -> bool:
+    """Returns whether NVIDIA's driver is installed, and lists a card."""
+    if not (command := shutil.which("nvidia-smi")):
+        return False
+    with suppress(OSError, subprocess.SubprocessError):
+        return b"GPU 0" in subprocess.run([command, "-L"], capture_output=True, timeout=10).stdout
+    return False
+
+
+def supports_threads(device: torch.device) -> bool:
+    """Returns whether several threads may use a device at once, which crashes MPS."""
+    return device.type != "mps"
 
 
 @contextmanager
@@ -86,7 +118,7 @@ def has_native_bfloat16(device: torch.device) -> bool:
 
 @contextmanager
 def default_torch_state() -> Iterator[None]:
-    """Enables gradients, disables autocast, and makes new tensors float32 on the CPU.
+    """Enables gradients, disables autocast, sets `CUDA_FLAGS`, and makes new tensors CPU floats.
 
     Wrap every entry point in this context manager or decorator, so that the caller's torch state
     does not affect the result. The caller's state is restored on exit. Background threads can
@@ -95,6 +127,13 @@ def default_torch_state() -> Iterator[None]:
     with torch.inference_mode(False), ExitStack() as stack:  # also enables gradients
         for device_type in ("cpu", "cuda", "mps"):
             stack.enter_context(torch.autocast(device_type, enabled=False))
+        for path, value in CUDA_FLAGS.items():
+            owner, _, name = path.rpartition(".")
+            backend = attrgetter(owner)(torch.backends)
+            stack.callback(setattr, backend, name, getattr(backend, name))
+            setattr(backend, name, value)
+        if torch.cuda.is_initialized():  # type: ignore[no-untyped-call, unused-ignore]
+            stack.enter_context(_use_default_stream())
         default = torch.empty(0)
         if not default.is_cpu:  # only if needed: a device context slows every operation down
             stack.enter_context(torch.device("cpu"))
@@ -102,3 +141,13 @@ def default_torch_state() -> Iterator[None]:
             stack.callback(torch.set_default_dtype, default.dtype)
             torch.set_default_dtype(torch.float32)
         yield
+
+
+@contextmanager
+def _use_default_stream() -> Iterator[None]:
+    """Puts the calling thread on the CUDA stream of the background threads."""
+    current, default = torch.cuda.current_stream(), torch.cuda.default_stream()
+    default.wait_stream(current)
+    with torch.cuda.stream(default):
+        yield
+    current.wait_stream(default)

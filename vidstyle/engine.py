@@ -5,6 +5,7 @@ result. The engine is internal: it neither validates nor converts its inputs.
 """
 
 import logging
+import weakref
 from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
 from contextlib import closing
 from copy import copy
@@ -18,7 +19,7 @@ import torch
 from vidstyle.color.linear import match_colors
 from vidstyle.color.transfer import ShotColors
 from vidstyle.config.settings import Look, Settings
-from vidstyle.device import resolve_device, suggest_cpu
+from vidstyle.device import resolve_device, suggest_cpu, supports_threads
 from vidstyle.flow.estimators import FlowEstimator, create_flow_estimator, read_flow_file
 from vidstyle.media.borders import crop_border
 from vidstyle.media.images import MAX_INIT_PIXELS, read_style
@@ -27,6 +28,9 @@ from vidstyle.networks.weights import load_vgg
 from vidstyle.nst.image_stylizer import ImageStylizer
 from vidstyle.nst.style_bank import StyleBank
 from vidstyle.ops.convert import to_array, to_tensor
+from vidstyle.ops.dispatch import view_array
+from vidstyle.ops.pixels import to_unit_range
+from vidstyle.ops.replay import free_graphs
 from vidstyle.progress import StepCallback, ignore_progress
 from vidstyle.shots.illumination import measure_contrast
 from vidstyle.shots.scan import ShotScan, scan_uncut
@@ -37,17 +41,7 @@ from vidstyle.synthesis.analogy import Analogy
 from vidstyle.temporal import driver
 from vidstyle.temporal.context import ShotContext
 from vidstyle.temporal.driver import WHOLE_SHOT, SegmentBounds, StylizedFrame
-from vidstyle.types import (
-    FloatArray,
-    Flow,
-    Frame,
-    ImageArray,
-    ImageUint8,
-    Mask,
-    People,
-    PeopleDetector,
-    to_float,
-)
+from vidstyle.types import FloatArray, Flow, Frame, ImageArray, People, PeopleDetector
 
 logger = logging.getLogger(__name__)
 
@@ -157,7 +151,7 @@ class Engine:
             schedule: the style weights and masks of each frame. By default, there are no masks.
             paintings: `Frame.index` → hand-painted image, (H, W, 3) at the frame's size.
             bounds: how `frames` connect to other frames, when resuming, in a segment or in a loop.
-            runs_ahead: whether a thread stylizes keyframes ahead, on a CPU. The thread works
+            runs_ahead: whether a thread stylizes keyframes ahead, except on MPS. The thread works
                 between two results too, so `default_torch_state` must span the whole shot.
             is_painted: whether the shot is known to have a painting, even beyond `scan`.
         """
@@ -185,6 +179,7 @@ class Engine:
                 no_outlines = has_painting or not self.styles
                 context = ShotContext(
                     settings,
+                    self.device,
                     self._find_people,
                     partial(engine._create_stylizer, no_outlines=no_outlines),
                     lru_cache(_CACHED_ANALOGIES)(self._create_analogy),
@@ -192,7 +187,7 @@ class Engine:
                     shot_schedule,
                     paintings,
                     on_step,
-                    runs_ahead and self.device.type == "cpu",  # MPS allows only one thread
+                    runs_ahead and supports_threads(self.device),
                 )
                 try:
                     yield from self._run_driver(frames, shot_scan, context, bounds)
@@ -240,7 +235,7 @@ class Engine:
         """Loads the networks on the calling thread, where Ctrl-C stops a download."""
         with suggest_cpu(self.device):
             _ = self._style_bank
-        load_detector(self._get_detector(), self.settings.bfloat16)
+        load_detector(self._get_detector(), self.device, self.settings.bfloat16)
 
     def free_styles(self) -> None:
         """Frees the styles' features and pruned networks, which are computed again when needed."""
@@ -333,6 +328,7 @@ class Engine:
     def _style_bank(self) -> StyleBank:
         styles = [to_tensor(style) for style in self.styles]
         logger.info("device: %s", self.device)
+        weakref.finalize(self, free_graphs).atexit = False  # the graphs hold on to the bank
         return StyleBank(styles, self.settings, load_vgg(self.settings.model, self.device))
 
     def _get_detector(self) -> PeopleDetector:
@@ -340,13 +336,15 @@ class Engine:
         self._detector = self._detector or choose_detector(self.settings)
         return self._detector
 
-    def _find_people(self, image: ImageUint8, is_coarse: bool) -> People[Mask]:
-        return find_people(to_float(image), self._get_detector(), is_coarse, self.settings.bfloat16)
+    def _find_people(self, pixels: torch.Tensor, is_coarse: bool) -> People[torch.Tensor]:
+        image = to_unit_range(pixels)
+        return find_people(image, self._get_detector(), is_coarse, self.settings.bfloat16)
 
     def _create_analogy(self, painting: Painting) -> Analogy:
         image, frame, guide = painting
-        people = find_people(guide[..., :3], self._get_detector(), True, self.settings.bfloat16)
-        return Analogy(image, frame, guide, people.faces)
+        colors = to_tensor(guide[..., :3], self.device)
+        people = find_people(colors, self._get_detector(), True, self.settings.bfloat16)
+        return Analogy(image, frame, guide, view_array(people.faces))
 
     def _create_stylizer(self, reference: FloatArray, no_outlines: bool = False) -> ImageStylizer:
         settings = self.settings.override(outlines=False) if no_outlines else self.settings

@@ -10,6 +10,7 @@ import pytest
 
 from benchmarks.styles import SAMPLES
 from tests.helpers import stack_images, to_frames
+from tests.people import find_people
 from tests.pipeline.helpers import FAST_KEYWORDS, fast_settings
 from tests.temporal.portraits import CALIBRATION_PORTRAIT, CHEEKS, HAIR, color_head
 from vidstyle import Stylizer
@@ -19,7 +20,6 @@ from vidstyle.media.images import read_style
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.resize import resize
 from vidstyle.ops.style_blend import StyleBlend
-from vidstyle.subjects.people import find_people
 from vidstyle.types import Frame
 
 MONK_TONES = "f6ede4 f3e7db f7ead0 eadaba d7bd96 a07e56 825c43 604134 3a312a 292420".split()  # noqa: SIM905

@@ -10,13 +10,13 @@ import torch
 from benchmarks import people as fitting
 from benchmarks.styles import SAMPLES
 from tests.clips import read_frames
+from tests.people import find_people
 from tests.temporal.portraits import CHEEKS, HAIR, color_head
 from vidstyle import Stylizer
 from vidstyle.media.images import read_style
 from vidstyle.networks.weights import HUB_DINOV2, download_file, load_dinov2
 from vidstyle.ops.filters import joint_bilateral_filter
 from vidstyle.ops.resize import resize
-from vidstyle.subjects.people import find_people
 from vidstyle.types import to_float
 
 OTHER_FACE = Path(__file__).parents[1] / "hopper.jpg"

@@ -13,6 +13,7 @@ from benchmarks.ageing import compare_look
 from benchmarks.styles import SAMPLES
 from tests.costs import find_renewed_pixels
 from tests.helpers import PANORAMA, make_engine, random_blocks, stack_images, to_frames
+from tests.people import find_people
 from tests.temporal.portraits import (
     CALIBRATION_PORTRAIT,
     FACE,
@@ -29,7 +30,6 @@ from vidstyle.nst.terms import TERMS
 from vidstyle.ops.filters import band_pass
 from vidstyle.ops.resize import resize
 from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
-from vidstyle.subjects.people import find_people
 from vidstyle.temporal.driver import Checkpoint, SegmentBounds
 from vidstyle.temporal.restart import choose_restart
 from vidstyle.types import People

@@ -5,10 +5,10 @@ import numpy as np
 import pytest
 
 from benchmarks.styles import SAMPLES
+from tests.people import find_people
 from vidstyle import Stylizer
 from vidstyle.media.images import read_style
 from vidstyle.ops.filters import band_pass
-from vidstyle.subjects.people import find_people
 
 pytestmark = pytest.mark.slow
 

@@ -8,6 +8,7 @@ import torch
 from benchmarks.styles import SAMPLES
 from tests.costs import find_renewed_pixels
 from tests.helpers import PANORAMA, make_engine, stack_images, to_frames
+from tests.people import match_skin_hue
 from tests.scenes import Scene
 from vidstyle import Stylizer
 from vidstyle.color.skin_tone import SkinLimits, restore_skin_tone
@@ -15,7 +16,6 @@ from vidstyle.color.transfer import _boost_detail
 from vidstyle.media.images import read_style
 from vidstyle.nst.levels import _remove_blotches
 from vidstyle.ops.resize import resize
-from vidstyle.subjects.skin_hue import match_skin_hue
 from vidstyle.temporal.canvas import Map
 from vidstyle.types import People
 

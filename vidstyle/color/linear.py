@@ -4,6 +4,7 @@ import math
 
 import torch
 
+from vidstyle.ops.convert import Movable
 from vidstyle.ops.resize import size_of
 
 AffineColorMap = tuple[torch.Tensor, torch.Tensor]
@@ -34,7 +35,7 @@ def fit_color_map(image: torch.Tensor, target: torch.Tensor) -> AffineColorMap:
     inverse_root = _matrix_power(covariance, -0.5)
     transport = inverse_root @ _matrix_power(root @ target_covariance @ root, 0.5) @ inverse_root
     matrix = _matrix_power(transport, 1.0, max_eigenvalue=_MAX_COLOR_GAIN)
-    return matrix, target_mean - matrix @ mean
+    return matrix.float(), (target_mean - matrix @ mean).float()
 
 
 def apply_color_map(image: torch.Tensor, color_map: AffineColorMap) -> torch.Tensor:
@@ -52,7 +53,7 @@ def match_colors(image: torch.Tensor, target: torch.Tensor) -> torch.Tensor:
     return apply_color_map(image, fit_color_map(image, target)).clamp(0, 1)
 
 
-class Gamut:
+class Gamut(Movable):
     """The range of an image's colours: a box in RGB space along the colours' principal axes.
 
     Args:

@@ -5,7 +5,7 @@ from functools import partial
 import torch
 from torch import Tensor
 
-from vidstyle.ops.filters import ramp
+from vidstyle.ops.filters import is_blank, ramp
 from vidstyle.ops.resize import blur, fit_size, resize, size_of
 from vidstyle.types import People
 
@@ -65,7 +65,7 @@ class SkinLimits:
         Black hair has no hue to keep. Such hair takes the style's hue, and keeps only its tone.
         """
         limited = self._limit_colors(mapped, original)
-        if people.hair.any():
+        if not is_blank(people.hair):
             is_black = _find_black_hair(original / self._white_level, people.hair)
             tinted = _tint(limited.mean(dim=1, keepdim=True), mapped)
             limited = torch.lerp(limited, tinted, is_black)
@@ -100,7 +100,7 @@ def restore_skin_tone(stylized: Tensor, content: Tensor, people: People[Tensor])
         people: the masks, of any size, scaled by the strength of the correction.
     """
     mask = people.skin_and_hair
-    if not mask.any():
+    if is_blank(mask):
         return stylized
     size = size_of(mask)
     cell_px = _TONE_CELL_FRACTION * max(size)

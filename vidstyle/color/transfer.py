@@ -17,7 +17,10 @@ from torch.nn import functional
 from vidstyle.color.linear import Gamut, apply_color_map, fit_color_map
 from vidstyle.color.skin_tone import SkinLimits
 from vidstyle.config.settings import Settings
-from vidstyle.ops.filters import gaussian_blur, guided_filter, mean_channel
+from vidstyle.ops.convert import Movable
+from vidstyle.ops.filters import gaussian_blur, is_blank, mean_channel
+from vidstyle.ops.guided import guided_filter
+from vidstyle.ops.replay import replayable
 from vidstyle.ops.resize import fit_size, resize, resize_planes, shrink, size_of
 from vidstyle.ops.sinkhorn import SinkhornTransport
 from vidstyle.ops.style_blend import StyleBlend
@@ -69,11 +72,11 @@ _INPAINT_PRIOR_PIXELS = 0.1
 correction. With fewer such pixels, the correction fades to 0."""
 
 
-class ColorTransfer:
+class ColorTransfer(Movable):
     """Maps the colours of a shot to the colours of one style.
 
     The mapping is fitted once, to the reference frame, so that it is temporally consistent. Images
-    are (1, 3, H, W) in [0, 1], of any size, on the CPU.
+    are (1, 3, H, W) in [0, 1], of any size. The fit runs on the CPU.
 
     Args:
         style: the style image.
@@ -88,7 +91,7 @@ class ColorTransfer:
 
     def __init__(self, style: Tensor, reference_frame: Tensor, preserve_skin: float) -> None:
         self._preserve_skin = preserve_skin
-        self._style = style
+        self._thumbnail_size = fit_size(size_of(style), _THUMBNAIL_SIDE_PX, min_side=1)
         self._gamut = Gamut(style)
         self.full_gamut = Gamut(style, outlier_fraction=0.0)
         self._color_map = fit_color_map(reference_frame, style)
@@ -129,7 +132,7 @@ class ColorTransfer:
         target = _boost_detail(small)
         if use_palette:
             target = (target + _apply_lut(self._palette, target)) / 2  # the full LUT flattens faces
-        if people is None or not people.skin_and_hair.any():
+        if people is None or is_blank(people.skin_and_hair):
             result = self._gamut.clamp(mapped + resize_planes(target - small, size_of(image)))
         else:
             people = people.transform(lambda mask: resize(mask, size_of(small), "bilinear"))
@@ -155,8 +158,7 @@ class ColorTransfer:
         """
         assignment = self._style_assignment.soft_assignment(_thumbnail_pixels(content))
         weights = _thumbnail_pixels(mask).T @ assignment
-        size = fit_size(size_of(self._style), _THUMBNAIL_SIDE_PX, min_side=1)
-        return weights.view(1, 1, *size)
+        return weights.view(1, 1, *self._thumbnail_size)
 
     def _map_preserving_shadows(self, image: Tensor) -> Tensor:
         """Applies the linear colour map, and compresses shadows to stay above the style's black.
@@ -168,7 +170,7 @@ class ColorTransfer:
         return mapped.add_(depth, alpha=1 - self._shadow_gain).clamp_(0, 1)
 
 
-class ShotColors:
+class ShotColors(Movable):
     """The colour transfer of a shot: one `ColorTransfer` per style, and their blend.
 
     A style weight below 1 in the settings weakens the colour transfer in proportion.
@@ -196,6 +198,7 @@ class ShotColors:
             ]
         self.contrast_gain = max([1.0, *(transfer.contrast_gain for transfer in self.transfers)])
 
+    @replayable
     def apply(
         self,
         image: Tensor,
@@ -269,7 +272,9 @@ def inpaint_colors(content: Tensor, stylized: Tensor, mask: Tensor) -> Tensor:
         mask: the region to fill, (1, 1, H, W) in [0, 1].
     """
     size = size_of(content)
-    rows, columns = torch.meshgrid(*map(torch.arange, size), indexing="ij")
+    rows, columns = torch.meshgrid(
+        [torch.arange(x, device=mask.device) for x in size], indexing="ij"
+    )
     position_scale = _POSITION_WEIGHT / max(size)
     positions = torch.stack([rows, columns])[None].to(content) * position_scale
     descriptors = torch.cat([content, positions], dim=1)
@@ -324,11 +329,11 @@ def _boost_detail(image: Tensor) -> Tensor:
 
     A guided filter avoids halos at strong edges. Grain is not amplified.
     """
-    luminance = image[0].mean(dim=0).numpy()
-    radius = _DETAIL_RADIUS_FRACTION * max(luminance.shape)
+    luminance = mean_channel(image)
+    radius = _DETAIL_RADIUS_FRACTION * max(size_of(image))
     detail = luminance - guided_filter(luminance, luminance, math.ceil(radius), _EDGE_CONTRAST**2)
     denoised = gaussian_blur(detail, _GRAIN_RADIUS_FRACTION * radius)
-    return (image + torch.from_numpy(denoised)).clamp(0, 1)
+    return (image + denoised).clamp(0, 1)
 
 
 def _to_analysis_size(image: Tensor) -> Tensor:

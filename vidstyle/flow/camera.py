@@ -7,15 +7,19 @@ Frames are (h, w, 3) in [0, 255], and flows are (h, w, 2) in pixels, at the work
 sides are at least 16 pixels long.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 
 import cv2
 import numpy as np
+from torch import Tensor
+from torch.nn import functional
 
-from vidstyle.ops.filters import band_pass
-from vidstyle.ops.resize import divide_size, resize, size_of
+from vidstyle.concurrency import parallel_map
+from vidstyle.ops.dispatch import view_array, view_tensor
+from vidstyle.ops.filters import band_pass, grow_mask, shrink_mask
+from vidstyle.ops.resize import divide_size, resample, size_of
 from vidstyle.ops.warp import sample
-from vidstyle.types import AnyArray, BoolMask, FloatArray, Flow, Mask
+from vidstyle.types import AnyArray, BoolMask, FloatArray, Flow
 
 _MIN_CONTRAST = 30
 """Lower limit of the standard deviation, in grey levels, by which a frame's luma is divided. In a
@@ -127,7 +131,7 @@ def _measure_left_border(frames: FloatArray) -> int:
 
 def stabilize_flows(
     images: Sequence[AnyArray], flows: Sequence[Flow], noises: Sequence[float]
-) -> Iterator[Flow]:
+) -> list[Flow]:
     """Returns consecutive flows of a moving camera, in which flat regions follow that camera.
 
     Textured regions keep their estimated flow, and so does a flat subject, such as a plain shirt.
@@ -138,9 +142,11 @@ def stabilize_flows(
         noises: for each flow, the colour difference, in grey levels, that sensor noise can cause.
     """
     images = [image.astype(np.float32) for image in images]
-    textured = np.stack([*map(_find_clear_texture, images[1:], noises, strict=True)])
+    pairs = zip(images[1:], noises, strict=True)
+    textured = np.stack([*parallel_map(lambda pair: _find_clear_texture(*pair), pairs)])
     cameras = _estimate_camera_motions(flows, textured.mean(axis=0) > 0.5)
-    return map(_stabilize_flow, images[1:], images[:-1], flows, cameras, textured, strict=True)
+    frames = zip(images[1:], images[:-1], flows, cameras, textured, strict=True)
+    return [*parallel_map(lambda arguments: _stabilize_flow(*arguments), frames)]
 
 
 def _find_clear_texture(image: FloatArray, noise: float) -> BoolMask:
@@ -217,23 +223,23 @@ def _stabilize_flow(
     )
     # A flow that follows noise matches slightly better than the true motion, but not twice as well.
     is_subject = camera_error > 2 * flow_error + _ROUNDING_ERROR
-    keeps_flow = np.maximum(fill_outlines(is_subject), is_textured)
+    keeps_flow = np.maximum(view_array(fill_outlines(view_tensor(is_subject))), is_textured)
     weight = cv2.blur(keeps_flow, (_WINDOW_PX, _WINDOW_PX))
     return camera + weight[..., None] * (flow - camera)
 
 
-def fill_outlines(mask: BoolMask) -> Mask:
-    """Fills the space between the parts of a mask, (h, w), by a morphological closing.
+def fill_outlines(mask: Tensor) -> Tensor:
+    """Fills the space between the parts of a boolean mask, (1, 1, h, w), by a closing.
 
     The outline of a shirt gets filled, whereas a ball does not grow into the sky around the ball.
     """
     size = size_of(mask)
-    cells = resize(mask.astype(np.float32), divide_size(size, _CELL_PX), "area")
+    cells = resample(mask.float(), divide_size(size, _CELL_PX), "area")
     radius = round(_MAX_SUBJECT_FRACTION * max(cells.shape) / 2)
     # Without padding, the space between a subject and the frame's edge would be filled too.
-    padded = np.pad(cells > 0, radius).astype(np.float32)
-    closed = cv2.morphologyEx(padded, cv2.MORPH_CLOSE, np.ones((2 * radius + 1,) * 2))
-    return resize(closed[radius:-radius, radius:-radius], size, "bilinear")
+    padded = functional.pad((cells > 0).float(), 4 * [radius])
+    closed = shrink_mask(grow_mask(padded, radius), radius)
+    return resample(closed[..., radius:-radius, radius:-radius], size, "bilinear")
 
 
 def _find_sides(mask: BoolMask) -> BoolMask:

@@ -3,6 +3,8 @@
 import torch
 from torch.nn import functional
 
+from vidstyle.ops.layers import replicate_border, to_convolution_layout
+
 
 class FrozenConvolution(torch.nn.Module):
     """A 3 × 3 convolution layer with replicate padding, whose weights get no gradient.
@@ -17,12 +19,9 @@ class FrozenConvolution(torch.nn.Module):
 
     def __init__(self, weight: torch.Tensor, bias: torch.Tensor) -> None:
         super().__init__()
-        if weight.is_cpu:
-            weight = weight.contiguous(memory_format=torch.channels_last)  # twice as fast
-        self.register_buffer("weight", weight, persistent=False)
+        self.register_buffer("weight", to_convolution_layout(weight), persistent=False)
         self.register_buffer("bias", bias, persistent=False)
 
     def forward(self, image: torch.Tensor) -> torch.Tensor:
         """Convolves an image, (N, C_in, H, W), and returns (N, C_out, H, W)."""
-        padded = functional.pad(image, (1, 1, 1, 1), mode="replicate")
-        return functional.conv2d(padded, self.weight, self.bias)
+        return functional.conv2d(replicate_border(image), self.weight, self.bias)

@@ -22,7 +22,7 @@ _NORM_EPSILON = 1e-6
 
 
 class DINOv2(nn.Module):
-    """The first blocks of DINOv2-S as a frozen feature extractor, on the CPU.
+    """The first blocks of DINOv2-S as a frozen feature extractor.
 
     Args:
         state: the weights, with the keys of `transformers.Dinov2Model`.
@@ -30,17 +30,22 @@ class DINOv2(nn.Module):
         dtype: the type in which the blocks compute. Their outputs are always float32.
     """
 
+    _kernels: Tensor
+    _bias: Tensor
+    _class_token: Tensor
+    _positions: Tensor
+
     def __init__(self, state: Mapping[str, Tensor], depth: int, dtype: torch.dtype) -> None:
         super().__init__()
         self._dtype = dtype
-        self._kernels = state["embeddings.patch_embeddings.projection.weight"]
-        self._bias = state["embeddings.patch_embeddings.projection.bias"]
-        positions = state["embeddings.position_embeddings"]
-        self._class_token = state["embeddings.cls_token"] + positions[:, :1]
-        side = math.isqrt(positions.shape[1] - 1)
-        self._positions = positions[:, 1:].mT.reshape(1, CHANNELS, side, side)
         self._blocks = nn.ModuleList(_build_block(state, index) for index in range(depth))
         self.to(dtype).eval().requires_grad_(False)
+        self.register_buffer("_kernels", state["embeddings.patch_embeddings.projection.weight"])
+        self.register_buffer("_bias", state["embeddings.patch_embeddings.projection.bias"])
+        positions = state["embeddings.position_embeddings"]
+        self.register_buffer("_class_token", state["embeddings.cls_token"] + positions[:, :1])
+        side = math.isqrt(positions.shape[1] - 1)
+        self.register_buffer("_positions", positions[:, 1:].mT.reshape(1, CHANNELS, side, side))
 
     def forward(self, image: Tensor) -> list[Tensor]:
         """Returns the output of each block, (1, 384, h, w), without the class token.

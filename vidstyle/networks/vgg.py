@@ -90,11 +90,8 @@ class VGG(torch.nn.Module):
         return features
 
     def measure_energies(self, image: Tensor, layers: Collection[str]) -> Features:
-        """Returns each layer's energy: the mean of its squared activations, a scalar.
-
-        The image, (N, 3, H, W) in [0, 1], may be on any device.
-        """
-        features = self(image.to(self.device), layers)
+        """Returns each layer's energy: the mean of its squared activations, a scalar."""
+        features = self(image, layers)
         return {name: values.square().mean() for name, values in features.items()}
 
 

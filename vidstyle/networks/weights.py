@@ -20,6 +20,7 @@ from vidstyle.device import default_torch_state
 from vidstyle.errors import OutOfMemoryError, WeightsError, is_out_of_memory
 from vidstyle.networks.dinov2 import DINOv2
 from vidstyle.networks.vgg import VGG, Convolutions, block_of
+from vidstyle.ops.replay import channel_values
 from vidstyle.paths import PathLike, hash_file, identify_file, stamp_file, to_path
 
 logger = logging.getLogger(__name__)
@@ -83,20 +84,23 @@ def resolve_model(model: PathLike) -> Any:
 
 
 @cache
-def load_dinov2(depth: int, dtype: torch.dtype = torch.float32) -> DINOv2:
-    """Loads the first `depth` blocks of DINOv2-S on the CPU. Callers share the network.
+def load_dinov2(depth: int, dtype: torch.dtype, device: torch.device) -> DINOv2:
+    """Loads the first `depth` blocks of DINOv2-S. Callers share the network.
 
     Raises:
         WeightsError: the weights are damaged, or cannot be downloaded.
     """
     path = download_dinov2()
     with _report_damage(path):
-        return DINOv2(_read_state(path, prefix=""), depth, dtype)
+        network = DINOv2(_read_state(path, prefix=""), depth, dtype)
+    return network.to(device)
 
 
 def normalize_imagenet(image: Tensor) -> Tensor:
-    """Standardises an image, (N, 3, H, W) in [0, 1] on the CPU, with the ImageNet statistics."""
-    return (image - _IMAGENET_MEAN[:, None, None]) / _IMAGENET_STD[:, None, None]
+    """Standardises an image, (N, 3, H, W) in [0, 1], with the ImageNet statistics."""
+    statistics = _IMAGENET_MEAN, _IMAGENET_STD
+    mean, std = (channel_values(tuple(values.tolist()), image.device) for values in statistics)
+    return (image - mean) / std
 
 
 # Downloading --------------------------------------------------------------------------------------

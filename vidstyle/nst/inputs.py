@@ -14,30 +14,29 @@ from vidstyle.subjects.saliency import Saliency
 from vidstyle.types import Region, Size
 
 
-class TemporalTarget[ArrayT](NamedTuple):
+class TemporalTarget(NamedTuple):
     """An image towards which the temporal loss pulls a frame (Ruder et al. 2016, eq. 7)."""
 
-    image: ArrayT
-    """Another stylized frame, warped to the frame: an array, (H, W, 3) in [0, 255], or a tensor,
-    (1, 3, H, W) in [0, 1]."""
-    weights: ArrayT
-    """Weight of each pixel, (h, w) or (1, 1, h, w) in [0, 1]: 0 where the warp is not valid."""
+    image: Tensor
+    """Another stylized frame, warped to the frame, (1, 3, H, W) in [0, 1]."""
+    weights: Tensor
+    """Weight of each pixel, (1, 1, h, w) in [0, 1]: 0 where the warp is not valid."""
 
 
-class WarmStart[ArrayT](NamedTuple):
+class WarmStart(NamedTuple):
     """The image from which a frame starts, and how that image is to be updated.
 
-    The masks are in [0, 1], and are either arrays, (h, w), or tensors, (1, 1, h, w).
+    The masks are (1, 1, h, w) in [0, 1].
     """
 
-    image: ArrayT
-    """Stylized frames, warped to the frame: an array, (H, W, 3) in [0, 255], or a tensor,
-    (1, 3, H, W) in [0, 1]. In a first frame, the content image."""
-    update: ArrayT
+    image: Tensor
+    """Stylized frames, warped to the frame, (1, 3, H, W) in [0, 1]. In a first frame, the content
+    image."""
+    update: Tensor
     """Mask of the pixels to optimise. All other pixels keep their values."""
-    reinitialize: ArrayT
+    reinitialize: Tensor
     """Mask of the pixels that restart from the content image instead of `image`."""
-    targets: Sequence[TemporalTarget[ArrayT]] = ()
+    targets: Sequence[TemporalTarget] = ()
     """The targets of the temporal loss, which need not include `image`. A first frame has none."""
 
 
@@ -51,7 +50,7 @@ class StylizationInputs(NamedTuple):
     """The weight of each style."""
     content: Tensor
     """The content image after colour transfer, (1, 3, H, W) in [0, 1]."""
-    start: WarmStart[Tensor]
+    start: WarmStart
     saliency: Saliency
 
     @property

@@ -1,7 +1,7 @@
 """The objective that the optimiser minimises: a weighted sum of losses, and its gradient."""
 
 import math
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 
 import torch
 from torch import Tensor
@@ -32,9 +32,12 @@ class Objective:
         terms: the weight and the loss function of each term, by name.
 
     Attributes:
-        losses: the weighted value of each term in the last evaluation, by name. The penalty is
-            named "out_of_range".
+        names: the names of the terms, and then "out_of_range" for the penalty.
+        values: the weighted value of each term in the last evaluation, and then the norm of the
+            gradient. The values stay on the device until `read_losses` is called.
     """
+
+    values: Tensor
 
     def __init__(
         self, network: VGG, layers: Collection[str], terms: Mapping[str, tuple[float, Loss]]
@@ -42,15 +45,11 @@ class Objective:
         self._network = network
         self._layers = set(layers)
         self._terms = terms
-        self.losses: dict[str, float] = {}
+        self.names = *terms, "out_of_range"
 
     @torch.enable_grad()  # type: ignore[no-untyped-call, misc, unused-ignore]
-    def __call__(self, image: Tensor) -> tuple[float, Tensor]:
-        """Returns the total loss of an image, (1, 3, H, W), and the gradient for its pixels.
-
-        Raises:
-            VidstyleError: the loss or the gradient is NaN or infinite.
-        """
+    def __call__(self, image: Tensor) -> tuple[Tensor, Tensor]:
+        """Returns the total loss of an image, (1, 3, H, W), and the gradient for its pixels."""
         variable = image.detach().requires_grad_()
         # `clamp` has no gradient at its limits, which would freeze black and white.
         limited = image.detach().clamp(0, 1)
@@ -59,19 +58,27 @@ class Objective:
         if self._network.width == "quarter":
             seen = _damp_chroma_gradient(clamped)
         features = {**self._network(seen, self._layers), "input": clamped}
-        terms = {name: weight * term(features) for name, (weight, term) in self._terms.items()}
-        terms["out_of_range"] = _OUT_OF_RANGE_WEIGHT * (variable - clamped).square().mean()
-        values = torch.stack([*terms.values()])
-        (gradient,) = torch.autograd.grad(values.sum(), variable)
-        *losses, gradient_norm = torch.cat([values.detach(), gradient.norm()[None]]).cpu().tolist()
-        self.losses = dict(zip(terms, losses, strict=True))
-        loss = sum(self.losses.values())
-        if not math.isfinite(loss + gradient_norm):
-            raise VidstyleError(
-                "the loss is not finite; "
-                "lower the loss weights, check --model, or set --device to cpu"
-            )
-        return loss, gradient
+        terms = [weight * term(features) for weight, term in self._terms.values()]
+        values = torch.stack([*terms, _OUT_OF_RANGE_WEIGHT * (variable - clamped).square().mean()])
+        loss = values.sum()
+        with torch.autograd.set_multithreading_enabled(False):  # a GPU's own thread adds latency
+            (gradient,) = torch.autograd.grad(loss, variable)
+        self.values = torch.cat([values.detach(), gradient.norm()[None]])
+        return loss.detach(), gradient
+
+
+def read_losses(names: Sequence[str], values: Tensor) -> list[dict[str, float]]:
+    """Returns the loss terms of each evaluation by name, given its `Objective.values` as a row.
+
+    Raises:
+        VidstyleError: a loss or a gradient is NaN or infinite.
+    """
+    rows = values.cpu().tolist()
+    if not all(math.isfinite(sum(row)) for row in rows):
+        raise VidstyleError(
+            "the loss is not finite; lower the loss weights, check --model, or set --device to cpu"
+        )
+    return [dict(zip(names, row[:-1], strict=True)) for row in rows]
 
 
 def _damp_chroma_gradient(image: Tensor) -> Tensor:

@@ -1,14 +1,15 @@
-"""The orientation of contours, and smoothing along contours. Images are (H, W, 3) in [0, 1]."""
-
-from typing import Any
+"""Orientation of contours, and smoothing along contours. Images are (1, 3, H, W) in [0, 1]."""
 
 import cv2
-import numpy as np
+import torch
+from torch import Tensor
 
-from vidstyle.ops.filters import band_pass, blend_images, gaussian_blur, high_pass
-from vidstyle.ops.resize import resize, size_of
+from vidstyle.ops.dispatch import map_pixels, primitive
+from vidstyle.ops.filters import band_pass, differentiate, gaussian_blur, high_pass, pyramid_down
+from vidstyle.ops.pixels import to_luma
+from vidstyle.ops.replay import replayable
+from vidstyle.ops.resize import resample, size_of
 from vidstyle.ops.warp import sample
-from vidstyle.types import FloatArray
 
 _OCTAVES = 3
 """Number of pyramid levels that `orientation_field` sums. With more, an edge sets the direction of
@@ -39,8 +40,8 @@ _SHARPENING_SIGMA_PX = 1.2
 """Standard deviation, in pixels, of the blur of the unsharp mask."""
 
 
-def orientation_field(image: FloatArray) -> FloatArray:
-    """Returns the local orientation of an image, (H, W, 3), as a field of vectors, (H, W, 2).
+def orientation_field(image: Tensor) -> Tensor:
+    """Returns the local orientation of an image as a field of vectors, (1, 2, H, W).
 
     Each vector points at twice the angle of the gradient, so that opposite gradients add up. A
     vector is longer where the nearby gradients are parallel.
@@ -49,73 +50,71 @@ def orientation_field(image: FloatArray) -> FloatArray:
     divided by its trace. A faint fold thus counts like an edge, and also sets the direction of the
     flat area beside the fold.
     """
-    luma: Any = cv2.cvtColor(image, cv2.COLOR_RGB2GRAY)
-    field = np.zeros((*size_of(image), 2), np.float32)
+    luma = to_luma(image)
+    field = luma.new_zeros(1, 2, *size_of(image))
     for _ in range(_OCTAVES):
-        cosine, sine, trace = _structure_tensor(luma)
-        trace += _FLAT_SLOPE**2
-        field += resize(cv2.merge([cosine / trace, sine / trace]), size_of(image), "bilinear")
-        luma = cv2.pyrDown(luma)
+        tensor = _structure_tensor(luma)
+        directions = tensor[:, :2] / (tensor[:, 2:] + _FLAT_SLOPE**2)
+        field += resample(directions, size_of(image), "bilinear")
+        luma = pyramid_down(luma)
     return field
 
 
-def contour_angles(image: FloatArray, fallback: FloatArray | None = None) -> FloatArray:
-    """Returns the angle of the normal to an image's contours, (H, W), in radians from 0 to π.
+@replayable
+def contour_angles(image: Tensor, fallback: Tensor | None = None) -> Tensor:
+    """Returns the angle of the normal to an image's contours, (1, 1, H, W), in radians from 0 to π.
 
     Args:
-        image: the image whose `orientation_field` gives the angles, (H, W, 3) in [0, 1].
-        fallback: a second image, (H, W, 3), whose contours prevail where `image` has no clear
-            direction.
+        image: the image whose `orientation_field` gives the angles.
+        fallback: a second image, whose contours prevail where `image` has no clear direction.
     """
     field = orientation_field(image)
     if fallback is not None:
         field += _FALLBACK_WEIGHT * orientation_field(fallback)
-    return np.asarray(cv2.phase(field[..., 0], field[..., 1]) / 2, np.float32)
+    return measure_angles(field) / 2
+
+
+@primitive
+def measure_angles(vectors: Tensor) -> Tensor:
+    """Returns the angle of vectors, (1, 2, H, W), as (1, 1, H, W) in radians from 0 to 2π."""
+    return map_pixels(cv2.phase, vectors[:, :1], vectors[:, 1:])
 
 
 def smooth_along_contours(
-    image: FloatArray,
-    content: FloatArray,
-    angles: FloatArray | None = None,
-    faces: FloatArray | None = None,
-) -> FloatArray:
+    image: Tensor, content: Tensor, angles: Tensor | None = None, faces: Tensor | None = None
+) -> Tensor:
     """Smooths an image along contours, by line integral convolution (Cabral & Leedom 1993).
 
-    The result, (H, W, 3), is not clamped.
+    The result is not clamped.
 
     Args:
-        image: the image to smooth, (H, W, 3) in [0, 1].
-        content: the content image, (H, W, 3) in [0, 1]. Pixels at its corners, such as in eyes and
-            text, are not smoothed.
-        angles: the normals of the contours, (H, W) in radians. The default is
+        content: the content image. Pixels at its corners, such as in eyes and text, are not
+            smoothed.
+        angles: the normals of the contours, (1, 1, H, W) in radians. The default is
             `contour_angles(content, image)`.
-        faces: a mask, (H, W, 1) in [0, 1], within which the content's own features bypass the
+        faces: a mask, (1, 1, H, W) in [0, 1], within which the content's own features bypass the
             smoothing, which would otherwise reach across the eyes and mouth of a small face.
     """
     if angles is None:
         angles = contour_angles(content, image)
-    tangent: Any = _TAP_SPACING_PX * cv2.merge([-np.sin(angles), np.cos(angles)])
-    features: Any = 0 if faces is None else faces * band_pass(content, *_FEATURE_SIGMAS_PX)
+    tangent = _TAP_SPACING_PX * torch.cat([-angles.sin(), angles.cos()], dim=1)
+    features = 0 if faces is None else faces * band_pass(content, *_FEATURE_SIGMAS_PX)
     strokes = image - features
     blurred = features + (1 - 2 * sum(_TAP_WEIGHTS)) * strokes
     for distance, weight in enumerate(_TAP_WEIGHTS, 1):
-        offset = distance * tangent
-        blurred += weight * (sample(strokes, offset) + sample(strokes, -offset))
-    smoothed = blurred + _SHARPENING * high_pass(blurred, _SHARPENING_SIGMA_PX)
-    cosine, sine, trace = _structure_tensor(cv2.cvtColor(content, cv2.COLOR_RGB2GRAY))
-    # `cv2.magnitude` rounds by the alignment of its buffers, so equal calls could differ.
-    anisotropy = np.sqrt(cosine * cosine + sine * sine)
-    corner_strength = (trace - anisotropy) / _CORNER_SLOPE**2
-    return blend_images(image, smoothed, 1 / (1 + np.square(corner_strength)))
+        for side in 1, -1:
+            blurred.add_(sample(strokes, side * distance * tangent), alpha=weight)
+    smoothed = blurred.add_(high_pass(blurred, _SHARPENING_SIGMA_PX), alpha=_SHARPENING)
+    cosine, sine, trace = _structure_tensor(to_luma(content)).chunk(3, dim=1)
+    corner_strength = (trace - (cosine * cosine + sine * sine).sqrt()) / _CORNER_SLOPE**2
+    return torch.lerp(image, smoothed, 1 / (1 + corner_strength.square()))
 
 
-def _structure_tensor(luma: Any) -> list[FloatArray]:
-    """Returns the structure tensor of a grey image, (H, W), as Jxx − Jyy, 2 Jxy and Jxx + Jyy.
+def _structure_tensor(luma: Tensor) -> Tensor:
+    """Returns a grey image's structure tensor, (1, 3, H, W), as Jxx − Jyy, 2 Jxy and Jxx + Jyy.
 
-    The first two planes form a vector at twice the angle of the gradient. The third is the trace.
+    The first two channels form a vector at twice the angle of the gradient. The third is the trace.
     """
-    luma = gaussian_blur(luma, _GRADIENT_SIGMA_PX)
-    dx: Any = cv2.Sobel(luma, -1, 1, 0, scale=1 / 8)
-    dy: Any = cv2.Sobel(luma, -1, 0, 1, scale=1 / 8)
-    components = dx * dx - dy * dy, 2 * dx * dy, dx * dx + dy * dy
-    return [gaussian_blur(component, _TENSOR_SIGMA_PX) for component in components]
+    dx, dy = differentiate(gaussian_blur(luma, _GRADIENT_SIGMA_PX))
+    xx, yy = dx * dx, dy * dy
+    return gaussian_blur(torch.cat([xx - yy, 2 * dx * dy, xx + yy], dim=1), _TENSOR_SIGMA_PX)

@@ -1,4 +1,8 @@
-"""Conversion between (H, W, C) arrays and (1, C, H, W) tensors."""
+"""Conversion between (H, W, C) arrays and (1, C, H, W) tensors, and between devices."""
+
+from collections.abc import Callable
+from copy import copy
+from typing import Any, Self
 
 import cv2
 import numpy as np
@@ -30,3 +34,36 @@ def to_array(image: torch.Tensor, dtype: npt.DTypeLike = np.uint8) -> AnyArray:
         values = values.clamp(0, 1).mul_(256**target.itemsize - 1).round_()
     planes = values[0].cpu().numpy().astype(target, copy=False)
     return np.atleast_3d(cv2.merge([*planes]))  # several times faster than a transposed copy
+
+
+def map_tensors(function: Callable[[torch.Tensor], Any], value: Any) -> Any:
+    """Returns a value with a function applied to each tensor in its tuples, lists and dicts."""
+    if isinstance(value, torch.Tensor):
+        return function(value)
+    if isinstance(value, dict):
+        return {key: map_tensors(function, item) for key, item in value.items()}
+    if isinstance(value, tuple | list):
+        items = [map_tensors(function, item) for item in value]
+        return getattr(value, "_make", type(value))(items)
+    return value
+
+
+def move[ValueT](value: ValueT, device: torch.device | str) -> ValueT:
+    """Returns a value with all tensors in its tuples, lists and dicts on a device."""
+    return map_tensors(lambda tensor: tensor.to(device), value)
+
+
+class Movable:
+    """Base class of objects that are fitted on the CPU, and are then used on any device."""
+
+    def to(self, device: torch.device) -> Self:
+        """Returns a copy with the tensors and the `Movable` attributes on a device."""
+
+        def move_attribute(value: Any) -> Any:
+            if isinstance(value, list):
+                return [*map(move_attribute, value)]
+            return value.to(device) if isinstance(value, Movable) else move(value, device)
+
+        moved = copy(self)
+        vars(moved).update({name: move_attribute(value) for name, value in vars(self).items()})
+        return moved

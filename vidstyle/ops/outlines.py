@@ -1,13 +1,12 @@
 """Finds the outlines of objects: steps between two regions, but neither thin lines nor texture."""
 
-from typing import Any
+import torch
+from torch import Tensor
 
-import cv2
-import numpy as np
-
-from vidstyle.ops.filters import gaussian_blur, ramp
+from vidstyle.ops.filters import differentiate, gaussian_blur, ramp
+from vidstyle.ops.pixels import convert_colors
+from vidstyle.ops.replay import channel_values, replayable
 from vidstyle.ops.warp import sample
-from vidstyle.types import FloatArray, Mask
 
 _LAB_WEIGHTS = 0.01, 0.013, 0.013
 """Factors on CIE L*, a* and b*, after which black and white are 1 apart. Chroma counts more, since
@@ -49,58 +48,60 @@ _HIGHLIGHT_LIMITS = 0.03, 0.1
 gets the full line and none. Lines would otherwise cut the corners of white letters."""
 
 
-def find_outlines(image: FloatArray) -> Mask:
-    """Returns the opacity of the lines around an image's objects, (h, w) in [0, 1].
+@replayable
+def find_outlines(image: Tensor) -> Tensor:
+    """Returns the opacity of the lines around an image's objects, (1, 1, h, w) in [0, 1].
 
     A line is a ridge of the gradient between two regions of different colours, smoothed along the
     edge as in Kang, Lee & Chui 2007, "Coherent Line Drawing".
 
     Args:
-        image: (h, w, 3) float32 RGB in [0, 1]. A line is about two of these pixels wide.
+        image: (1, 3, h, w) RGB in [0, 1]. A line is about two of these pixels wide.
     """
-    lab: Any = cv2.transform(cv2.cvtColor(image, cv2.COLOR_RGB2Lab), np.diag(_LAB_WEIGHTS))
-    lightness = lab[..., 0]
+    lab = convert_colors(image, "lab") * channel_values(_LAB_WEIGHTS, image.device)
+    lightness = lab[:, :1]
     lab = gaussian_blur(lab, _GRAIN_SIGMA_PX)
-    is_highlight = ramp(lightness - lab[..., 0], *_HIGHLIGHT_LIMITS)
-    dx: Any = cv2.Sobel(lab, -1, 1, 0, scale=1 / 8)
-    dy: Any = cv2.Sobel(lab, -1, 0, 1, scale=1 / 8)
+    is_highlight = ramp(lightness - lab[:, :1], *_HIGHLIGHT_LIMITS)
+    dx, dy = differentiate(lab)
     xx, yy, xy = _dot(dx, dx), _dot(dy, dy), _dot(dx, dy)
-    slope = np.sqrt(xx + yy)
+    slope = torch.sqrt(xx + yy)
 
     # The structure tensor gives the direction of an edge, and how straight the edge is.
     components = xx - yy, 2 * xy, xx + yy
     cosine, sine, trace = (gaussian_blur(plane, _TENSOR_SIGMA_PX) for plane in components)
-    coherence = np.sqrt(cosine * cosine + sine * sine) / (trace + 1e-6)
-    angle = np.arctan2(sine, cosine) / 2
-    x, y = np.cos(angle), np.sin(angle)
-    across: Any = cv2.merge([x, y])
-    along: Any = cv2.merge([-y, x])
+    coherence = torch.sqrt(cosine * cosine + sine * sine) / (trace + 1e-6)
+    angle = torch.arctan2(sine, cosine) / 2
+    x, y = torch.cos(angle), torch.sin(angle)
+    across = torch.cat([x, y], dim=1)
+    along = torch.cat([-y, x], dim=1)
 
     # A thin line has the same colour on both sides, and so has no step.
     ahead, behind = (sample(lab, side * _REGION_DISTANCE_PX * across) for side in (1, -1))
     step = ahead - behind
-    height = np.sqrt(_dot(step, step))
+    height = torch.sqrt(_dot(step, step))
     texture = _TEXTURE_WEIGHT * gaussian_blur(slope, _TEXTURE_SIGMA_PX)
     strength = ramp(coherence * height - texture, *_STEP_HEIGHTS)
-    light_side = (step[..., 0] / _CLEAR_LIGHTNESS_STEP).clip(-1, 1)
+    light_side = (step[:, :1] / _CLEAR_LIGHTNESS_STEP).clip(-1, 1)
 
     # Two lines would fill a narrow shape. A line lies on the dark side, or else on both sides.
-    opacity: Any = 1
+    opacity = torch.ones_like(height)
     for side, opposite in (1, behind), (-1, ahead):
         far_step = sample(lab, side * _NARROW_PX * across) - opposite
-        is_wide = ramp(np.sqrt(_dot(far_step, far_step)) / (height + 1e-6), *_WIDE_STEP_FRACTIONS)
+        is_wide = ramp(
+            torch.sqrt(_dot(far_step, far_step)) / (height + 1e-6), *_WIDE_STEP_FRACTIONS
+        )
         is_spared = (side * light_side).clip(0)
-        opacity *= np.maximum(is_wide, is_spared)
+        opacity *= torch.maximum(is_wide, is_spared)
 
     left, right = (sample(slope, side * _RIDGE_DISTANCE_PX * across) for side in (-1, 1))
-    ridge = np.sqrt(strength) * (slope - (left + right) / 2) / (slope + _FLAT_SLOPE)
+    ridge = torch.sqrt(strength) * (slope - (left + right) / 2) / (slope + _FLAT_SLOPE)
 
-    shift = _DARK_SIDE_SHIFT_PX * cv2.merge([light_side * x, light_side * y])
+    shift = _DARK_SIDE_SHIFT_PX * (light_side * across)
     taps = (weight * sample(ridge, distance * along + shift) for distance, weight in _TAPS.items())
     opacity = sample(opacity, shift).clip(_NARROW_OPACITY)
-    return ramp(sum(taps), *_RIDGE_LIMITS) * opacity * (1 - is_highlight)
+    return ramp(sum(taps, torch.zeros_like(ridge)), *_RIDGE_LIMITS) * opacity * (1 - is_highlight)
 
 
-def _dot(first: FloatArray, second: FloatArray) -> Any:
-    """Returns the dot product of two images' colours, (h, w, 3), at each pixel, (h, w)."""
-    return cv2.transform(first * second, np.ones((1, 3)))
+def _dot(first: Tensor, second: Tensor) -> Tensor:
+    """Returns the dot product of two images' colours at each pixel, (1, 1, h, w)."""
+    return (first * second).sum(dim=1, keepdim=True)

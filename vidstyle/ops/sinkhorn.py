@@ -2,13 +2,16 @@
 
 import torch
 
+from vidstyle.ops.convert import Movable
+from vidstyle.ops.dispatch import primitive
+
 _ITERATIONS = 10
 """Number of Sinkhorn iterations. With fewer, the targets are used less evenly."""
 _OVERRELAXATION = 1.5
 """Factor on the change of each iteration, which then achieves as much as three plain iterations."""
 
 
-class SinkhornTransport:
+class SinkhornTransport(Movable):
     """Assigns points to nearby targets so that all targets are used about equally often.
 
     Sinkhorn's algorithm (Cuturi 2013, arXiv 1306.0895) fits a dual potential: a score per target
@@ -25,7 +28,9 @@ class SinkhornTransport:
         potential: each target's bonus, (M,), in the unit of half a squared distance.
     """
 
-    def __init__(self, points: torch.Tensor, targets: torch.Tensor, sigma: float) -> None:
+    def __init__(
+        self, points: torch.Tensor, targets: torch.Tensor, sigma: float | torch.Tensor
+    ) -> None:
         self._targets = targets / sigma**2
         # −|p − t|² / 2σ², expanded. The point's own norm is constant in a row, so it is left out.
         self._offsets = -targets.square().sum(dim=1) / (2 * sigma**2)
@@ -62,13 +67,12 @@ def find_best_matches(points: torch.Tensor, targets: torch.Tensor, batch_size: i
         targets: the targets as columns, (D, M).
         batch_size: the number of points whose dot products are held in memory at once.
     """
-    return torch.cat([_row_argmax(batch @ targets) for batch in torch.split(points, batch_size)])
+    return torch.cat([row_argmax(batch @ targets) for batch in torch.split(points, batch_size)])
 
 
-def _row_argmax(scores: torch.Tensor) -> torch.Tensor:
+@primitive
+def row_argmax(scores: torch.Tensor) -> torch.Tensor:
     """Returns the column index of the maximum, (N,), in each row of a matrix, (N, M)."""
-    if scores.is_cpu:  # NumPy's argmax is vectorised, and several times faster
-        # NumPy lacks bfloat16, whose positive values have the order of their bits.
-        values = scores.view(torch.int16) if scores.dtype == torch.bfloat16 else scores
-        return torch.from_numpy(values.numpy().argmax(axis=1))
-    return scores.argmax(dim=1)
+    # NumPy lacks bfloat16, whose positive values have the order of their bits.
+    values = scores.view(torch.int16) if scores.dtype == torch.bfloat16 else scores
+    return torch.from_numpy(values.numpy().argmax(axis=1))  # several times faster than torch's

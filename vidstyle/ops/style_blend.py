@@ -1,19 +1,19 @@
 """The weights with which several styles are blended in a frame."""
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from typing import NamedTuple
 
 import torch
 from torch import Tensor
 
+from vidstyle.ops.replay import channel_values
 from vidstyle.ops.resize import resize, size_of
 
 MIN_STYLE_COVERAGE = 1e-3
 """Mean weight of a style over a tile, in [0, 1], up to which the style is skipped in that tile."""
 
 
-@dataclass(frozen=True, slots=True)
-class StyleBlend:
+class StyleBlend(NamedTuple):
     """The weight of each style in a frame, either uniform or per pixel."""
 
     weights: tuple[float, ...]
@@ -23,10 +23,10 @@ class StyleBlend:
     the masks sum to less than 1, the content image shows through."""
 
     def weight_maps(self, image: Tensor) -> Tensor:
-        """Returns the style weights, (styles, 1, H, W), with the size and device of `image`."""
+        """Returns the style weights, (styles, 1, H, W), with the size of `image`."""
         if self.masks is not None:
-            return resize(self.masks, size_of(image), "bilinear").to(image.device)
-        weights = image.new_tensor(self.weights)
+            return resize(self.masks, size_of(image), "bilinear")
+        weights = channel_values(self.weights, image.device)
         return weights.view(-1, 1, 1, 1).expand(-1, 1, *size_of(image))
 
     def split(self, mask: Tensor) -> list[tuple[Sequence[float], Tensor]]:

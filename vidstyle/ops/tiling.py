@@ -2,14 +2,18 @@
 
 import math
 from collections.abc import Callable, Iterable, Iterator
+from functools import lru_cache
 from typing import Any
 
 import cv2
+import numpy as np
 import torch
 
+from vidstyle.ops.dispatch import primitive
+from vidstyle.ops.replay import cache_constant
 from vidstyle.ops.resize import size_of
 from vidstyle.progress import StepCallback, ignore_progress, sub_progress
-from vidstyle.types import AnyArray, Region, Size
+from vidstyle.types import AnyArray, BoolMask, Region, Size
 
 MAX_TILE_PIXELS = 300_000
 """Largest area of a tile, in pixels and before rounding, for refinement and patch replacement. The
@@ -32,6 +36,7 @@ def split_into_tiles(
     max_pixels: float = math.inf,
     is_rounded: bool = False,
     overhead: int = _TILE_OVERHEAD_PIXELS,
+    may_cover_all: bool = False,
 ) -> list[Region]:
     """Returns tiles that cover the positive pixels of a mask, (1, 1, H, W), with a margin.
 
@@ -42,10 +47,35 @@ def split_into_tiles(
             plus margins. Images up to 1024 pixels then have at most 16 tile shapes. GPU backends
             compile and keep a convolution for each shape.
         overhead: the pixels that a split must save, if the tile is small enough already.
+        may_cover_all: whether the tiles only save time. A GPU then gets the tiles of the whole
+            image, whose shapes repeat, and need not be waited for.
     """
-    height, width = size_of(mask)
-    binary = (mask[0, 0] > 0).byte().numpy()
-    is_rounded = is_rounded and not binary.all()  # a whole image is always split alike
+    binary = peek_mask(mask) if may_cover_all else _read_mask(mask)
+    if binary is None or binary.all():  # a whole image is always split alike
+        return [*_split_image(size_of(mask), max_pixels, overhead)]
+    return _split_mask(binary.view(np.uint8), max_pixels, is_rounded, overhead)
+
+
+@primitive
+def peek_mask(mask: torch.Tensor) -> BoolMask | None:
+    """Returns the positive pixels of a mask, (H, W), or None if the mask is on a GPU."""
+    return _read_mask(mask)
+
+
+def _read_mask(mask: torch.Tensor) -> BoolMask:
+    return (mask[0, 0] > 0).cpu().numpy()
+
+
+@lru_cache
+def _split_image(size: Size, max_pixels: float, overhead: int) -> list[Region]:
+    return _split_mask(np.ones(size, np.uint8), max_pixels, False, overhead)
+
+
+def _split_mask(
+    binary: AnyArray, max_pixels: float, is_rounded: bool, overhead: int
+) -> list[Region]:
+    """Carries out `split_into_tiles` for a mask, (H, W) uint8."""
+    height, width = size_of(binary)
 
     def enlarge(tile: Region) -> Region:
         if is_rounded and _area(tile):
@@ -101,7 +131,7 @@ def update_tiles(
     for index, tile in enumerate(tiles):
         report = sub_progress(on_step, index / len(tiles), 1 / len(tiles), len(tiles) == 1)
         pixels = crop(result, tile)
-        pixels.lerp_(update(tile, pixels, report), feather_weights(tile, size_of(image)))
+        pixels.lerp_(update(tile, pixels, report), feather_weights(tile, image))
     return result
 
 
@@ -110,14 +140,14 @@ def crop(image: torch.Tensor, tile: Region) -> torch.Tensor:
     return image[..., *tile]
 
 
-def feather_weights(tile: Region, size: Size) -> torch.Tensor:
-    """Returns the weights, (h, w) in [0, 1], with which a tile is blended into an image of `size`.
+def feather_weights(tile: Region, image: torch.Tensor) -> torch.Tensor:
+    """Returns the weights, (h, w) in [0, 1], with which a tile is blended into an image.
 
     The weights fall to 0 in the tile's margin, where the network's padding affects the result. They
     stay 1 at the border of the image.
     """
-    rows, columns = tile
-    return _ramp(rows, size[0])[:, None] * _ramp(columns, size[1])
+    (rows, columns), (height, width) = tile, size_of(image)
+    return _ramp(rows, height, image.device)[:, None] * _ramp(columns, width, image.device)
 
 
 def _round_up(span: slice, length: int) -> slice:
@@ -155,7 +185,8 @@ def _area(region: Region) -> int:
     return math.prod(span.stop - span.start for span in region)
 
 
-def _ramp(span: slice, length: int) -> torch.Tensor:
+@cache_constant
+def _ramp(span: slice, length: int, device: torch.device) -> torch.Tensor:
     """Returns a tile's blending weights along one axis of an image side of `length` pixels.
 
     The weights rise from 0 to 1 across each margin, except at the border of the image.
@@ -166,4 +197,4 @@ def _ramp(span: slice, length: int) -> torch.Tensor:
         ramp[:_MARGIN_PX] = rise
     if span.stop < length:
         ramp[-_MARGIN_PX:] = rise.flip(0)
-    return ramp
+    return ramp.to(device)

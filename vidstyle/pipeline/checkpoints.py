@@ -1,8 +1,8 @@
 """Converts a record, such as a checkpoint or a scan, to and from the arrays of a file.
 
-A record is a named tuple of arrays, `bool`, `int`, `float`, `str`, None, slices, tuples and further
-records. The record is stored as JSON that refers to the arrays by key, and pydantic restores the
-declared types. Unlike a pickle, such a file cannot run code.
+A record is a named tuple of arrays, CPU tensors, `bool`, `int`, `float`, `str`, None, slices,
+tuples and further records. It is stored as JSON that refers to the arrays by key, and pydantic
+restores the declared types. Unlike a pickle, such a file cannot run code.
 """
 
 import json
@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from typing import Any
 
 import numpy as np
+import torch
 from pydantic import TypeAdapter
 
 
@@ -22,6 +23,9 @@ def to_arrays(record: tuple[Any, ...]) -> dict[str, Any]:
             return value.item()
         if isinstance(value, slice):
             return {"slice": (value.start, value.stop)}
+        if isinstance(value, torch.Tensor):  # keeps the layout, on which the order of sums depends
+            order = np.argsort(np.negative(value.stride()), stable=True).tolist()
+            return {"tensor": encode(value.permute(order).numpy()), "order": order}
         if not isinstance(value, np.ndarray):
             raise TypeError(f"cannot store {value!r}; use an array, a scalar or a tuple")
         key = str(len(arrays))
@@ -38,6 +42,8 @@ def from_arrays(kind: Any, arrays: Mapping[str, Any]) -> Any:
         return None
 
     def decode(item: dict[str, Any]) -> object:
+        if "tensor" in item:
+            return torch.from_numpy(item["tensor"]).permute(np.argsort(item["order"]).tolist())
         return slice(*item["slice"]) if "slice" in item else arrays[item["array"]]
 
     fields = json.loads(str(arrays["record"]), object_hook=decode)

@@ -5,17 +5,18 @@ from typing import NamedTuple
 
 import cv2
 import numpy as np
+from torch import Tensor
 
 from vidstyle.flow.estimators import farneback
 from vidstyle.ops.filters import high_pass
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.ops.warp import resize_flow
-from vidstyle.types import FloatArray, Flow, ImageUint8, Size
+from vidstyle.types import Flow, ImageUint8, Size
 
 NOISE_GAP_FRAMES = 2
 """Distance, in frames, between the two frames that a noise measurement compares. Adjacent frames
 can have identical noise, because of the codec or because a frame is repeated."""
-_MEASUREMENT_INTERVAL_FRAMES = 8
+NOISE_INTERVAL_FRAMES = 8
 """Number of frames from one noise measurement to the next. Noise that sets in causes flicker for up
 to this many frames, but each measurement costs an optical flow."""
 _DECAY = 0.8
@@ -75,24 +76,20 @@ class Noise(NamedTuple):
         """
         return _PEAK_TO_MEAN_RATIO * max(self.coarse - _CLEAN_NOISE_GREY_LEVELS, 0)
 
-    def follow(self, position: int, images: Sequence[ImageUint8], working_size: Size) -> Noise:
-        """Returns the noise estimate for the next frame, measured anew in every eighth frame.
+    def round(self, min_fine: float) -> Noise:
+        """Returns the noise with `margin` and `fine` in whole grey levels, and at least `min_fine`.
 
-        The estimate rises at once, and falls slowly.
-
-        Args:
-            position: the number of frames of the shot before the frame.
-            images: the frame and at least `NOISE_GAP_FRAMES` later frames, each (H, W, 3). With
-                fewer frames, the measured noise is 0.
-            working_size: (height, width) of the working resolution.
+        Most frames of a shot then have equal noise, so that a GPU can replay their work.
         """
-        if position % _MEASUREMENT_INTERVAL_FRAMES:
-            return self
-        measured = measure_noise(images, working_size)
+        coarse = _CLEAN_NOISE_GREY_LEVELS + round(self.margin) / _PEAK_TO_MEAN_RATIO
+        return Noise(coarse, max(round(self.fine), min_fine))
+
+    def follow(self, measured: Noise) -> Noise:
+        """Returns the estimate after a new measurement. It rises at once, and falls slowly."""
         return Noise(*np.maximum(measured, self.amplify(_DECAY)).tolist())
 
-    def remove(self, difference: FloatArray) -> FloatArray:
-        """Removes the noise from the difference, (h, w, C), of two frames in grey levels.
+    def remove(self, difference: Tensor) -> Tensor:
+        """Removes the noise from the difference, (1, C, h, w), of two frames in grey levels.
 
         Fine detail is shrunk towards 0 by `margin`. Smooth changes, such as lighting, remain.
         """

@@ -63,14 +63,19 @@ class ShotState(NamedTuple):
     captions: CaptionHistory = CaptionHistory()
     """The lines of text near the latest frame."""
 
-    def follow(self, frame: NormalizedFrame, settings: Settings) -> ShotState:
+    def follow(
+        self, frame: NormalizedFrame, settings: Settings, small: ImageUint8 | None = None
+    ) -> ShotState:
         """Returns the state with the colour reference updated for the next frame.
 
         The noise is left unchanged; `Noise.follow` updates the noise.
+
+        Args:
+            small: the frame at the working resolution, if the caller has that image already.
         """
         time = float(frame.time)
         seconds = float(np.clip(time - self.time, 0, _MAX_FRAME_SECONDS))
-        small = resize(frame.rgb, size_of(self.image))
+        small = resize(frame.rgb, size_of(self.image)) if small is None else small
         reference = self.reference
         if settings.color_transfer and not (frame.is_black or is_black(small)):
             reference = reference.follow(to_float(small), seconds)

@@ -11,7 +11,7 @@ from vidstyle.ops.filters import grow_mask, max_channel
 from vidstyle.ops.resize import fit_size, resize, shrink, size_of
 from vidstyle.subjects.text_lines import TextLine, find_lines
 from vidstyle.subjects.text_tracing import trace_strokes
-from vidstyle.types import ImageUint8, Mask, Size, to_float
+from vidstyle.types import ImageUint8
 
 SEARCH_INTERVAL_FRAMES = 8
 """Distance between the frames of a shot that are searched whole. The other frames are searched only
@@ -44,13 +44,12 @@ class CaptionHistory(NamedTuple):
         return CaptionHistory((*self.searches[-5:], lines), position + SEARCH_INTERVAL_FRAMES)
 
 
-def find_captions(frame: ImageUint8, known: Sequence[TextLine], size: Size) -> Mask:
-    """Returns a mask in [0, 1] of the letters of a frame's captions, with a rim around each.
+def find_captions(frame: ImageUint8, known: Sequence[TextLine]) -> ImageUint8:
+    """Returns an 8-bit mask, (h, w), of the letters of a frame's captions, with a rim around each.
 
     Args:
-        frame: an unstylized RGB image, (H, W, 3).
+        frame: an unstylized RGB image, (H, W, 3). The mask of a large frame is smaller.
         known: the `CaptionHistory.lines` at this frame.
-        size: (height, width) of the mask.
     """
     small = shrink(frame, _MAX_SIDE_PX, min_side=1)
     brightness = _measure_brightness(small)
@@ -60,7 +59,7 @@ def find_captions(frame: ImageUint8, known: Sequence[TextLine], size: Size) -> M
         mask[trace_strokes(brightness, line)] = 255
         # A highlighted word, in red or green, is about as saturated as the others are bright.
         mask[trace_strokes(chroma, line._replace(is_dark=False, level=0.8 * line.level))] = 255
-    return to_float(resize(cv2.blur(grow_mask(mask, _RIM_PX), (3, 3)), size, "bilinear"))
+    return np.asarray(cv2.blur(grow_mask(mask, _RIM_PX), (3, 3)), np.uint8)
 
 
 def erase_captions(frame: torch.Tensor, captions: torch.Tensor | None) -> torch.Tensor:

@@ -9,7 +9,6 @@ import math
 from functools import cache
 from pathlib import Path
 
-import numpy as np
 import torch
 from safetensors.torch import load_file
 from torch import Tensor
@@ -26,12 +25,14 @@ from vidstyle.networks.weights import (
     normalize_imagenet,
     weights_file,
 )
-from vidstyle.ops.convert import to_array, to_tensor
-from vidstyle.ops.filters import grow_mask, guided_filter, joint_bilateral_filter, ramp
-from vidstyle.ops.resize import divide_size, fit_size, resize, size_of
+from vidstyle.ops.convert import move
+from vidstyle.ops.filters import grow_mask, mean_channel, ramp
+from vidstyle.ops.guided import guided_filter, joint_bilateral_filter
+from vidstyle.ops.replay import replayable
+from vidstyle.ops.resize import divide_size, fit_size, resample, size_of
 from vidstyle.progress import PEOPLE_LOGGER
 from vidstyle.subjects.skin_hue import match_skin_hue
-from vidstyle.types import FloatArray, Mask, People, PeopleDetector, Size
+from vidstyle.types import People, PeopleDetector, Size
 
 logger = logging.getLogger(PEOPLE_LOGGER)
 
@@ -85,16 +86,17 @@ _PERSON_RADIUS_FRACTION = 1 / 6
 """Distance within which a certain detection confirms faint ones, relative to the longer side."""
 
 
+@replayable
 def find_people(
-    frame: FloatArray,
+    frame: Tensor,
     detector: PeopleDetector = "dinov2",
     is_coarse: bool = False,
     bfloat16: bool = False,
-) -> People[Mask]:
-    """Returns the masks of the people in a frame, at the frame's size.
+) -> People[Tensor]:
+    """Returns the masks of the people in a frame, each (1, 1, h, w).
 
     Args:
-        frame: an unstylized image, (h, w, 3) in [0, 1].
+        frame: an unstylized image, (1, 3, h, w) in [0, 1].
         detector: the result of `choose_detector`. "hue" finds only skin, and "none" finds nobody.
         is_coarse: whether to search in a third of the time, which misses small faces.
         bfloat16: whether to compute in bfloat16 on a CPU that has it, in a third of the time.
@@ -104,48 +106,48 @@ def find_people(
     """
     size = size_of(frame)
     if detector != "dinov2":
-        nobody = People(*np.zeros((3, *size), np.float32))
+        nobody = People(*frame.new_zeros(3, 1, 1, *size))
         return nobody._replace(skin=match_skin_hue(frame)) if detector == "hue" else nobody
     patch_px = max(math.sqrt(math.prod(size) / _MAX_PATCHES), _MIN_PATCH_PX)
     image = prepare_image(frame, patch_px / _COARSE_SCALE if is_coarse else patch_px)
-    probe = _load_probe()
+    probe = _load_probe(frame.device)
     logits = functional.conv2d(extract_features(image, bfloat16), probe["weight"], probe["bias"])
-    cells = to_array(functional.pixel_shuffle(logits, CELLS_PER_PATCH).sigmoid(), np.float32)
-    small = resize(image, divide_size(size_of(image), _EDGE_CELL_PX))
-    faces, skin, hair, human = np.moveaxis(_align_with_edges(cells, small), 2, 0)
+    cells = functional.pixel_shuffle(logits, CELLS_PER_PATCH).sigmoid().contiguous()
+    small = resample(image, divide_size(size_of(image), _EDGE_CELL_PX))
+    faces, skin, hair, human = _align_with_edges(cells, small).chunk(4, dim=1)
 
     radius = round(_PERSON_RADIUS_FRACTION * max(skin.shape))
     # A head from behind may show no skin. Squaring keeps only certain hair, and so drops fur.
-    human = np.maximum(human, hair**2)
+    human = torch.maximum(human, hair**2)
     # In a close-up of one eye, only a part of the skin is recognisably human.
-    near_human = np.minimum(np.maximum(skin, hair), grow_mask(human, radius))
+    near_human = torch.minimum(torch.maximum(skin, hair), grow_mask(human, radius))
     is_person = _to_mask(grow_mask(near_human, radius), _PERSON_PROBABILITIES, size)
 
-    is_dark = small.max(axis=2) < _MAX_FILLED_LEVEL
+    is_dark = small.amax(dim=1, keepdim=True) < _MAX_FILLED_LEVEL
     # At most doubled, since a black coat has the colour of the hair, but no trace of its texture.
-    hair = np.clip(is_dark * spread_hair(hair, small), hair, 2 * hair)
+    hair = torch.clip(is_dark * spread_hair(hair, small), hair, 2 * hair)
     weighted = skin * _HUE_ODDS ** match_skin_hue(small)
     # One mask is split into skin and hair, so that the hairline gets no gap.
-    either = np.maximum.reduce([faces, weighted / (weighted + 1 - skin), skin + hair])
+    either = faces.maximum(weighted / (weighted + 1 - skin)).maximum(skin + hair)
     skin_and_hair = is_person * _to_mask(either, _MASK_PROBABILITIES, size)
     is_hair = _to_mask(hair - skin, _HAIRLINE_MARGINS, size)
     skin = skin_and_hair * (1 - is_hair)
-    faces = np.minimum(skin, _to_mask(faces, _MASK_PROBABILITIES, size))
+    faces = torch.minimum(skin, _to_mask(faces, _MASK_PROBABILITIES, size))
     return People(faces, skin, skin_and_hair * is_hair)
 
 
-def spread_hair(hair: Mask, image: FloatArray, weights: Mask | None = None) -> Mask:
-    """Averages a mask of hair, (h, w), over nearby pixels of the same colour, by a guided filter.
+def spread_hair(hair: Tensor, image: Tensor, weights: Tensor | None = None) -> Tensor:
+    """Averages a mask of hair, (1, 1, h, w), over nearby pixels of the same colour.
 
     Args:
-        image: the unstylized frame, (H, W, 3) in [0, 1]. The result has this size.
-        weights: the trust in each pixel of `hair`, (h, w) above 0. Equal by default.
+        image: the unstylized frame, (1, 3, H, W) in [0, 1]. The result has this size.
+        weights: the trust in each pixel of `hair`, above 0. Equal by default.
     """
     cells = fit_size(size_of(hair), _HAIR_SIDE_CELLS)
-    hair = resize(hair, cells, "area")
-    weights = None if weights is None else resize(weights, cells, "area")
+    hair = resample(hair, cells, "area")
+    weights = None if weights is None else resample(weights, cells, "area")
     radius = round(_HAIR_RADIUS_FRACTION * max(cells))
-    colors = np.sqrt(image.clip(0))
+    colors = torch.sqrt(image.clip(0))
     return guided_filter(hair, colors, radius, _EDGE_COLOR_SIGMA**2, weights).clip(0, 1)
 
 
@@ -163,7 +165,7 @@ def choose_detector(settings: Settings) -> PeopleDetector:
         raise WeightsError(f"{error}; {advice}") from error
 
 
-def load_detector(detector: PeopleDetector, bfloat16: bool = False) -> None:
+def load_detector(detector: PeopleDetector, device: torch.device, bfloat16: bool = False) -> None:
     """Loads the model of a detector, if any, which `find_people` would load on first use.
 
     Raises:
@@ -177,50 +179,50 @@ def load_detector(detector: PeopleDetector, bfloat16: bool = False) -> None:
         condition = "" if is_offline() else " with HF_HUB_OFFLINE=1"
         advice = f"this job began with DINOv2, and --fresh{condition} starts anew"
         raise WeightsError(f"{error}; {advice}") from error
-    _load_network(bfloat16)
+    _load_network(bfloat16, device)
 
 
-def prepare_image(frame: FloatArray, patch_px: float) -> FloatArray:
+def prepare_image(frame: Tensor, patch_px: float) -> Tensor:
     """Resizes a frame to whole patches of DINOv2, and undoes fog and underexposure.
 
     Args:
-        frame: (h, w, 3) in [0, 1]. The result has the same range.
+        frame: (1, 3, h, w) in [0, 1]. The result has the same range.
         patch_px: the side, in pixels of `frame`, of the square that becomes one patch.
     """
-    stretched = (frame - frame.min()) / max(float(np.ptp(frame)), _MIN_VALUE_RANGE)
+    stretched = (frame - frame.min()) / (frame.max() - frame.min()).clamp_min(_MIN_VALUE_RANGE)
     height, width = (PATCH_PX * max(round(side / patch_px), 1) for side in size_of(frame))
-    return resize(stretched, (height, width)).clip(0, 1)
+    return resample(stretched, (height, width)).clip(0, 1)
 
 
-def extract_features(image: FloatArray, bfloat16: bool = False) -> Tensor:
+def extract_features(image: Tensor, bfloat16: bool = False) -> Tensor:
     """Returns the probe's input, (1, C, rows, columns), for a result of `prepare_image`."""
-    outputs = _load_network(bfloat16)(normalize_imagenet(to_tensor(image)))
+    outputs = _load_network(bfloat16, image.device)(normalize_imagenet(image))
     patches = (outputs[block - 1].movedim(1, 3) for block in PROBE_BLOCKS)
     normalized = [functional.layer_norm(features, [CHANNELS]) for features in patches]
     return torch.cat(normalized, dim=3).movedim(3, 1)
 
 
-def _align_with_edges(probabilities: FloatArray, image: FloatArray) -> FloatArray:
-    """Enlarges the probe's result, (n, m, C), so that outlines follow the edges of an image."""
-    colors = np.sqrt(image)  # dark skin has weak edges
-    guide = colors - (1 - _EDGE_BRIGHTNESS_WEIGHT) * colors.mean(axis=2, keepdims=True)
-    enlarged = resize(probabilities, size_of(image), "bilinear")
+def _align_with_edges(probabilities: Tensor, image: Tensor) -> Tensor:
+    """Enlarges the probe's result, (1, C, n, m), so that outlines follow the edges of an image."""
+    colors = torch.sqrt(image)  # dark skin has weak edges
+    guide = colors - (1 - _EDGE_BRIGHTNESS_WEIGHT) * mean_channel(colors)
+    enlarged = resample(probabilities, size_of(image), "bilinear")
     return joint_bilateral_filter(enlarged, guide, _EDGE_OFFSETS_CELLS, _EDGE_COLOR_SIGMA, passes=2)
 
 
-def _to_mask(probabilities: Mask, limits: tuple[float, float], size: Size) -> Mask:
+def _to_mask(probabilities: Tensor, limits: tuple[float, float], size: Size) -> Tensor:
     """Returns a mask of `size` that rises from 0 to 1 between two probabilities."""
-    return ramp(resize(probabilities, size, "bilinear"), *limits)
+    return ramp(resample(probabilities, size, "bilinear"), *limits)
 
 
-def _load_network(bfloat16: bool) -> DINOv2:
-    is_fast = bfloat16 and has_native_bfloat16(torch.device("cpu"))
-    return load_dinov2(max(PROBE_BLOCKS), torch.bfloat16 if is_fast else torch.float32)
+def _load_network(bfloat16: bool, device: torch.device) -> DINOv2:
+    is_fast = bfloat16 and has_native_bfloat16(device)
+    return load_dinov2(max(PROBE_BLOCKS), torch.bfloat16 if is_fast else torch.float32, device)
 
 
 @cache
-def _load_probe() -> dict[str, Tensor]:
-    return load_file(PROBE_FILE)
+def _load_probe(device: torch.device) -> dict[str, Tensor]:
+    return move(load_file(PROBE_FILE), device)
 
 
 @cache  # warns once, and keeps the choice even if the connection changes during a job

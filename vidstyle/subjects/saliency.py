@@ -16,9 +16,10 @@ from torch import Tensor
 
 from vidstyle.config.settings import Settings
 from vidstyle.networks.vgg import VGG
-from vidstyle.ops.convert import to_array, to_tensor
-from vidstyle.ops.filters import dilate
-from vidstyle.ops.resize import blur, fit_size, resize, size_of
+from vidstyle.ops.convert import to_tensor
+from vidstyle.ops.filters import grow_mask
+from vidstyle.ops.pixels import to_pixels, to_unit_range
+from vidstyle.ops.resize import blur, fit_size, resample, resize, size_of
 from vidstyle.types import People
 
 _MIN_SALIENCY = 0.2
@@ -114,11 +115,11 @@ class SaliencyEstimator:
         faces, skin = people.faces, people.skin
         # The flow mixes a face with the neck, or with a passing hand, so their strokes must match.
         head_px = math.ceil(_HEAD_FRACTION * max(self._size))
-        reach = blur(dilate(faces, head_px), head_px / 2)
-        faces = torch.maximum(dilate(faces, PEOPLE_MARGIN_PX), skin * reach.clamp(0, 1))
+        reach = blur(grow_mask(faces, head_px), head_px / 2)
+        faces = torch.maximum(grow_mask(faces, PEOPLE_MARGIN_PX), skin * reach.clamp(0, 1))
         preserved = self._settings.preserve_faces
         face_weight = _MAX_SALIENCY * _PAINTED_FACE_WEIGHT ** (1 - preserved)
-        skin_weight = face_weight * _SKIN_WEIGHT * dilate(skin, PEOPLE_MARGIN_PX)
+        skin_weight = face_weight * _SKIN_WEIGHT * grow_mask(skin, PEOPLE_MARGIN_PX)
         # A style weight above 1 outweighs objects and skin, but not faces and hair.
         abstraction = self._settings.balance.abstraction
         subjects = torch.maximum(objects.clamp(max=_MAX_OBJECT_SALIENCY), skin_weight) / abstraction
@@ -136,10 +137,12 @@ class SaliencyEstimator:
         """Returns the saliency of objects, (1, 1, n, m) in [0.2, 10], from VGG's last layer."""
         reference = self._reference_activations
         # A first frame is usually the reference frame, whose activations are needed anyway.
-        shrunk = to_tensor(resize(to_array(frame), size_of(self._reference_frame)))
+        shrunk = to_unit_range(
+            resample(to_pixels(frame, torch.uint8), size_of(self._reference_frame))
+        )
         is_reference = torch.equal(shrunk, self._reference_frame)
         activations = reference if is_reference else self._extract(frame)
-        return saliency(activations, reference.square().mean()).cpu()
+        return saliency(activations, reference.square().mean())
 
     @cached_property
     def _reference_activations(self) -> Tensor:
@@ -150,18 +153,19 @@ class SaliencyEstimator:
         """Returns a frame's activations in the network's last layer."""
         layer = max(self._network.convolutions)
         image = resize(frame, self._size).clamp(0, 1)
-        return self._network(image.to(self._network.device), [layer])[layer]
+        return self._network(image, [layer])[layer]
 
 
 def _find_large_faces(faces: Tensor) -> Tensor:
     """Returns 1 on and around large faces, and 0 around small faces, for a mask, (1, 1, h, w)."""
-    is_face = (faces[0, 0].numpy() > 0.5).astype(np.uint8)
+    is_face = (faces[0, 0] > 0.5).byte().cpu().numpy()
     depth_px = cv2.distanceTransform(is_face, cv2.DIST_L2, cv2.DIST_MASK_3)
     count, components = cv2.connectedComponents(is_face)
     labels = np.asarray(components, np.intp)
     radii_px = np.zeros(count, np.float32)
     np.maximum.at(radii_px, labels.ravel(), depth_px.ravel())
-    is_large = to_tensor(np.interp(radii_px, _FACE_RADII_PX, (0, 1)).astype(np.float32)[labels])
+    ratings = np.interp(radii_px, _FACE_RADII_PX, (0, 1)).astype(np.float32)
+    is_large = to_tensor(ratings[labels], faces.device)
     # A neck takes the value of the nearest face.
     coverage = blur(faces, _FACE_RADII_PX[0]).clamp_min(0.01)
     return (blur(is_large * faces, _FACE_RADII_PX[0]) / coverage).clamp(0, 1)

@@ -1,11 +1,11 @@
 """Finds the pixels that have the colour of skin."""
 
-import cv2
-import numpy as np
+import torch
+from torch import Tensor
 
-from vidstyle.ops.filters import close_mask, gaussian_blur
+from vidstyle.ops.filters import close_mask, gaussian_blur, ramp
+from vidstyle.ops.pixels import convert_colors
 from vidstyle.ops.resize import size_of
-from vidstyle.types import FloatArray, Mask
 
 _HUE_DEGREES = 20.0
 """HSV hue of skin. It is nearly the same for every tone."""
@@ -18,19 +18,20 @@ _HOLE_FRACTION = 1 / 20
 Highlights on dark skin are nearly grey, and would otherwise become pale blotches."""
 
 
-def match_skin_hue(frame: FloatArray) -> Mask:
-    """Returns a mask, (H, W) in [0, 1], of the pixels that have the colour of skin of any tone.
+def match_skin_hue(frame: Tensor) -> Tensor:
+    """Returns a mask, (1, 1, H, W) in [0, 1], of the pixels in the colour of skin of any tone.
 
     Light and dark skin share their hue and saturation, but so do wood, sand and fur. Unlike
     `find_people`, this mask is fast and steady enough to compare consecutive frames.
 
     Args:
-        frame: an unstylized image, (H, W, 3) in [0, 1].
+        frame: an unstylized image, (1, 3, H, W) in [0, 1].
     """
-    hue, saturation, value = cv2.split(cv2.cvtColor(frame.clip(0, 1), cv2.COLOR_RGB2HSV))
-    saturation *= value / (value + 0.1)  # the saturation of nearly black pixels is noise
-    hue_distance = (hue - _HUE_DEGREES + 180) % 360 - 180
-    hue_match = np.exp(-np.square(np.square(hue_distance / _HUE_RADIUS_DEGREES)))
-    saturation_match = np.interp(saturation, _SATURATIONS, (0, 1, 1, 0))
-    likelihood = gaussian_blur((hue_match * saturation_match).astype(np.float32), 1)
+    hue, saturation, value = convert_colors(frame.clamp(0, 1), "hsv").chunk(3, dim=1)
+    saturation = saturation * value / (value + 0.1)  # that of nearly black pixels is noise
+    hue_distance = (hue - _HUE_DEGREES).abs()
+    hue_distance = torch.minimum(hue_distance, 360 - hue_distance) / _HUE_RADIUS_DEGREES
+    hue_match = (-hue_distance.square().square().clamp(max=30)).exp()  # denormal numbers are slow
+    saturation_match = ramp(saturation, *_SATURATIONS[:2]) - ramp(saturation, *_SATURATIONS[2:])
+    likelihood = gaussian_blur(hue_match * saturation_match, 1)
     return close_mask(likelihood, round(_HOLE_FRACTION * min(size_of(frame))))

@@ -1,7 +1,6 @@
 """Copies patches of a style or of a painting into an image, without a network.
 
 - `patches`: rebuilds an image from small patches of a style.
-- `assignment`: finds the style patch for each patch of an image.
 - `strokes`: adds the brush texture of large patches of a style.
 - `analogy`: paints a frame as the user has painted another frame.
 - `scaled_style`: a style at the scale of one image size, from which patches are cut.

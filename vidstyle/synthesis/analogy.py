@@ -15,7 +15,8 @@ import cv2
 import numpy as np
 import torch
 
-from vidstyle.ops.filters import blend_images, gaussian_blur, grow_mask, high_pass
+from vidstyle.ops.filters import gaussian_blur, grow_mask, high_pass
+from vidstyle.ops.pixels import blend_images
 from vidstyle.ops.resize import fit_size, resize, size_of
 from vidstyle.synthesis.grid import find_principal_axes
 from vidstyle.types import AnyArray, BoolMask, FloatArray, ImageArray, Mask, Size, to_float

@@ -11,17 +11,25 @@ that strokes follow the forms of the content.
 import math
 from typing import NamedTuple
 
-import numpy as np
 import torch
 from torch import Tensor
 
 from vidstyle.concurrency import stop_if_abandoned
-from vidstyle.ops.resize import blur, size_of
+from vidstyle.ops.assignment import assign_patches
+from vidstyle.ops.replay import replayable
+from vidstyle.ops.resize import blur
 from vidstyle.ops.sinkhorn import SinkhornTransport
-from vidstyle.synthesis.assignment import assign_patches
-from vidstyle.synthesis.grid import PatchGrid, Poses, Texture, find_principal_axes, pick_values
+from vidstyle.ops.texture import Texture
+from vidstyle.synthesis.grid import (
+    PatchGrid,
+    Poses,
+    draw_jitter,
+    draw_uniform,
+    find_principal_axes,
+    pick_values,
+    to_texture,
+)
 from vidstyle.synthesis.scaled_style import ScaledStyle
-from vidstyle.types import FloatArray
 
 _MIN_PATCH_PX = 4
 """Smallest side of a patch, in pixels, whatever the style scale."""
@@ -49,9 +57,35 @@ class PatchSearch(NamedTuple):
     neighbouring patches coherent."""
 
 
+class _Shape(NamedTuple):
+    """The size of the patches of one search."""
+
+    side: int
+    """Side of a patch, in pixels."""
+    key_side: int
+    """Samples along each side of the key by which a patch is matched, whatever its size."""
+
+    @property
+    def key_scale(self) -> float:
+        """The factor by which an image is shrunk before keys are cut from it."""
+        return min(self.key_side / self.side, 1)
+
+    def cut_keys(self, poses: Poses, texture: Texture) -> Tensor:
+        """Returns the key of each patch, (N, key_side² · 3)."""
+        return poses.cut(texture, self.key_side, self.side / self.key_side)
+
+
+class _Pass(NamedTuple):
+    """One pass of a search, with its random numbers."""
+
+    overlap: int
+    jitter: Tensor
+    uniform: Tensor
+
+
 def match_patches(
     image: Tensor,
-    angles: FloatArray | None,
+    angles: Tensor | None,
     mask: Tensor,
     bonus_damping: Tensor,
     style: ScaledStyle,
@@ -59,14 +93,13 @@ def match_patches(
     patch_size: int,
     search: PatchSearch,
     seed: int = 0,
-    device: torch.device | str = "cpu",
 ) -> Tensor:
     """Rebuilds an image from similar style patches, rotated along the given contours.
 
     Args:
-        image: the image to rebuild, (1, 3, H, W) in [0, 1], on the CPU.
-        angles: the `contour_angles` that the strokes should follow, (H, W) in radians. With None,
-            the patches stay upright.
+        image: the image to rebuild, (1, 3, H, W) in [0, 1].
+        angles: the `contour_angles` that the strokes should follow, (1, 1, H, W) in radians. With
+            None, the patches stay upright.
         mask: sampling weights for the image's patch distribution, (1, 1, h, w) of any size. Where
             the mask is 0, patches are not replaced.
         bonus_damping: the fraction that is taken off the bonus for rare style patches, which have
@@ -76,51 +109,75 @@ def match_patches(
         patch_size: the side of a patch at a style scale of 1, an even number of pixels.
         search: the number of candidate patches, and their overlap in each pass.
         seed: the seed of the random candidates and positions.
-        device: the device that runs the search.
 
     Returns:
         The rebuilt image, (1, 3, H, W), not clamped.
     """
+    shape = _Shape(max(2 * round(style.scale * patch_size / 2), _MIN_PATCH_PX), patch_size)
     generator = torch.Generator().manual_seed(seed)
-    sources = Poses.draw(style.angles, style_weights, search.candidates, generator)
-    if angles is None:
-        angles = np.zeros(size_of(image), np.float32)
-        sources.angles.zero_()
-    else:
-        sources.angles[::2] += math.pi  # an orientation has no sign
-    side = max(2 * round(style.scale * patch_size / 2), _MIN_PATCH_PX)
-
-    key_scale = min(patch_size / side, 1)
-
-    def cut_keys(poses: Poses, texture: Texture) -> Tensor:
-        """Cuts patches at `patch_size` samples a side, so that large patches cost no more."""
-        return poses.cut(texture, patch_size, side / patch_size)
-
-    candidates = cut_keys(sources, style.get_texture(key_scale))
+    uniform = draw_uniform(search.candidates, style.image, generator)
+    sources, candidates = _draw_candidates(style, style_weights, uniform, shape, angles is not None)
     axes = find_principal_axes(candidates[:_SAMPLE_COUNT], _PCA_COMPONENTS)
-    targets = (candidates @ axes).to(device)
-    std = float(targets.var(dim=0).sum().sqrt()) + _MIN_STD
-
-    steepness = 2 * max(side / patch_size, 1)  # wider seams would blur large patches
-    ramp = torch.hann_window(side + 2, periodic=False)[1:-1] ** steepness
-    grids = {
-        overlap: PatchGrid(angles, mask, math.ceil(side / overlap), generator)
+    jitters = {
+        overlap: draw_jitter(math.ceil(shape.side / overlap), image, generator)
         for overlap in dict.fromkeys(search.overlaps)
     }
+    passes = [
+        _Pass(overlap, jitters[overlap], draw_uniform(_SAMPLE_COUNT, image, generator))
+        for overlap in search.overlaps
+    ]
+    angles = torch.zeros_like(image[:, :1]) if angles is None else angles
+    targets = candidates @ axes
+    return _rebuild(
+        image, angles, mask, bonus_damping, style, shape, sources, targets, axes, passes
+    )
+
+
+@replayable
+def _draw_candidates(
+    style: ScaledStyle, weights: Tensor, uniform: Tensor, shape: _Shape, rotates: bool
+) -> tuple[Poses, Tensor]:
+    """Returns the poses and the keys of random patches of a style."""
+    poses = Poses.draw(style.angles, weights, uniform)
+    if rotates:
+        poses.angles[::2] += math.pi  # an orientation has no sign
+    else:
+        poses.angles.zero_()
+    return poses, shape.cut_keys(poses, style.get_texture(shape.key_scale))
+
+
+@replayable
+def _rebuild(
+    image: Tensor,
+    angles: Tensor,
+    mask: Tensor,
+    bonus_damping: Tensor,
+    style: ScaledStyle,
+    shape: _Shape,
+    sources: Poses,
+    targets: Tensor,
+    axes: Tensor,
+    passes: list[_Pass],
+) -> Tensor:
+    """Carries out `match_patches`, given the candidates' poses and their keys along `axes`."""
+    side, last_overlap = shape.side, passes[-1].overlap
+    sigma = _RELATIVE_SIGMA * (targets.var(dim=0).sum().sqrt() + _MIN_STD)
+    steepness = 2 * max(side / shape.key_side, 1)  # wider seams would blur large patches
+    ramp = torch.hann_window(side + 2, periodic=False, device=image.device)[1:-1] ** steepness
     matched = image
-    for overlap in search.overlaps:
+    for overlap, jitter, uniform in passes:
         stop_if_abandoned()
-        grid = grids[overlap]
+        grid = PatchGrid(angles, mask, math.ceil(side / overlap), jitter)
         coverage = grid.paste(image.new_ones(1, side**2).expand(len(grid.indices), -1), ramp)
-        damping = pick_values(bonus_damping[0, 0], grid.poses.centers).to(device)
-        texture = Texture.quantize(matched, key_scale)
-        samples = cut_keys(Poses.draw(angles, mask, _SAMPLE_COUNT, generator), texture)
-        transport = SinkhornTransport((samples @ axes).to(device), targets, _RELATIVE_SIGMA * std)
-        queries = cut_keys(grid.poses, texture) @ axes
-        best = assign_patches(queries.to(device), targets, transport.potential, damping).cpu()
+        texture = to_texture(matched, shape.key_scale)
+        samples = shape.cut_keys(Poses.draw(angles, mask, uniform), texture) @ axes
+        potential = SinkhornTransport(samples, targets, sigma).potential
+        queries = shape.cut_keys(grid.poses, texture) @ axes
+        damping = pick_values(bonus_damping, grid.poses.centers)
+        best = assign_patches(queries, targets, potential, damping)
         patches = sources.align(best, grid.poses).cut(style.get_texture(1), side)
         matched = torch.where(coverage > 0, grid.paste(patches, ramp) / coverage, image)
-        if overlap < search.overlaps[-1]:
+        if overlap < last_overlap:
             # Fewer patches average less, and the next pass would copy their excess of contrast.
-            matched = image.lerp(matched, math.sqrt(overlap / search.overlaps[-1]))
+            matched = image.lerp(matched, math.sqrt(overlap / last_overlap))
     return matched - _LOW_FREQUENCY_WEIGHT * blur(matched - image, _LOW_PASS_PX)

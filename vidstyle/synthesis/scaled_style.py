@@ -16,7 +16,7 @@ from vidstyle.ops.filters import gaussian_blur, high_pass
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.synthesis.grid import double_size
 from vidstyle.synthesis.strokes import StrokeSampler
-from vidstyle.types import FloatArray, Size
+from vidstyle.types import Size
 
 _MAX_STYLE_PIXELS = 1 << 20
 """Largest area of a scaled style, in pixels. The limit bounds memory: the shallow layers need half
@@ -32,8 +32,9 @@ class ScaledStyle:
     """A style image that is scaled for one image size, with the data that patch methods need.
 
     Args:
-        image: the result of `scale_style`, (1, 3, H, W) in [0, 1].
+        image: the result of `scale_style`, (1, 3, H, W) in [0, 1], on the CPU.
         size: the size of the images to stylize, (height, width).
+        device: the device of those images.
 
     Attributes:
         get_sampler: returns the style's `StrokeSampler`, given whether patches are rotated.
@@ -42,17 +43,17 @@ class ScaledStyle:
         scale: the setting `style_scale`, with which patches grow like the strokes that they hold.
     """
 
-    def __init__(self, image: Tensor, size: Size, settings: Settings) -> None:
-        self.image = image
+    def __init__(self, image: Tensor, size: Size, settings: Settings, device: torch.device) -> None:
+        self.gamut = Gamut(image).to(device)
+        self.image = image = image.to(device)
         self.get_sampler = cache(partial(StrokeSampler, image, size, settings.seed))
         self.get_texture = cache(partial(double_size, image))
         self.scale = settings.style_scale
-        self.gamut = Gamut(image)
 
     @cached_property
-    def angles(self) -> FloatArray:
-        """The orientation of the style's strokes, (H, W) in radians, from `contour_angles`."""
-        return contour_angles(to_array(self.image, np.float32))
+    def angles(self) -> Tensor:
+        """The `contour_angles` of the style's strokes, (1, 1, H, W) in radians."""
+        return contour_angles(self.image)
 
 
 def scale_style(style: Tensor, size: Size, settings: Settings) -> Tensor:

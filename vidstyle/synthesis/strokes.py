@@ -7,16 +7,15 @@ thumbnails of their centres. Images are (1, 3, H, W) in [0, 1].
 
 import math
 
-import numpy as np
 import torch
 from torch import Tensor
 
 from vidstyle.ops.contours import contour_angles, orientation_field
-from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.filters import mean_channel
-from vidstyle.ops.resize import blur, fit_size, resize, size_of
-from vidstyle.synthesis.grid import PatchGrid, Poses, Texture, double_size
-from vidstyle.types import FloatArray, Size
+from vidstyle.ops.replay import replayable
+from vidstyle.ops.resize import blur, fit_size, resample, resize
+from vidstyle.synthesis.grid import PatchGrid, Poses, double_size, draw_uniform, to_texture
+from vidstyle.types import Size
 
 _CELLS_PER_SIDE = 36
 """Number of grid cells along the side of a square image. Other aspect ratios get the same number of
@@ -76,16 +75,17 @@ class StrokeSampler:
         self._size = size
         self._cell_px = max(round(math.sqrt(math.prod(size)) / _CELLS_PER_SIDE), _MIN_CELL_PX)
         generator = torch.Generator().manual_seed(seed)
-        pixels = to_array(style, np.float32)
-        coherence = to_tensor(np.linalg.norm(orientation_field(pixels), axis=2))
+        coherence = orientation_field(style).square().sum(dim=1, keepdim=True).sqrt()
         exponent = _COHERENCE_EXPONENT if rotates else 0
         weights = coherence**exponent + 1e-6  # the style may be a flat colour
-        self._sources = Poses.draw(self._find_angles(pixels), weights, _CANDIDATES, generator)
+        uniform = draw_uniform(_CANDIDATES, style, generator)
+        self._sources = Poses.draw(self._find_angles(style), weights, uniform)
         self._detail = double_size(style - blur(style, _DETAIL_CELLS * self._cell_px))
         self._keys = self._cut_keys(style, self._sources)
         jitter = torch.rand(_JITTER_PERIOD_CELLS, len(self._keys), generator=generator)
-        self._jitter = _JITTER_DISTANCE * jitter
+        self._jitter = _JITTER_DISTANCE * jitter.to(style.device)
 
+    @replayable
     def sample(self, image: Tensor, content: Tensor, mask: Tensor) -> Tensor:
         """Returns strokes as a high-frequency residual, (1, 3, H, W), to add to an image.
 
@@ -98,26 +98,24 @@ class StrokeSampler:
         """
         size = self._size
         small = resize(content, fit_size(size, _ORIENTATION_SIDE_PX), "bilinear")
-        angles = resize(self._find_angles(to_array(small, np.float32)), size, "nearest")
+        angles = resample(self._find_angles(small), size, "nearest")
         grid = PatchGrid(angles, mask, self._cell_px)
         distances = torch.cdist(self._cut_keys(image, grid.poses), self._keys)
         distances += self._jitter[grid.indices % _JITTER_PERIOD_CELLS]
         poses = self._sources.align(distances.argmin(dim=1), grid.poses)
         side = 2 * self._cell_px
         # The squares of this window sum to 1, which keeps the variance (Heitz & Neyret 2018).
-        ramp = torch.sin(math.pi / 2 * torch.hann_window(side))
+        ramp = torch.sin(math.pi / 2 * torch.hann_window(side, device=image.device))
         strokes = grid.paste(poses.cut(self._detail, side), ramp)
         detail_px = _DETAIL_CELLS * self._cell_px * content.shape[2] / size[0]
         return strokes * resize(mask * measure_flatness(content, detail_px), size, "bilinear")
 
-    def _find_angles(self, image: FloatArray) -> FloatArray:
-        """Returns the rotation of a patch at each pixel of an image, (H, W) in radians."""
-        return contour_angles(image) if self._rotates else np.zeros(size_of(image), np.float32)
+    def _find_angles(self, image: Tensor) -> Tensor:
+        """Returns the rotation of a patch at each pixel of an image, (1, 1, H, W) in radians."""
+        return contour_angles(image) if self._rotates else torch.zeros_like(image[:, :1])
 
     def _cut_keys(self, image: Tensor, poses: Poses) -> Tensor:
         """Returns the key of each patch, (N, D): a rotated thumbnail of the patch's centre."""
         spacing = self._cell_px / _KEY_SAMPLES_PER_CELL
         size = fit_size(poses.size, round(max(poses.size) / spacing), min_side=1)
-        return poses.cut(
-            Texture.quantize(resize(image, size, "bilinear")), _KEY_SIDE_SAMPLES, spacing
-        )
+        return poses.cut(to_texture(resize(image, size, "bilinear")), _KEY_SIDE_SAMPLES, spacing)

@@ -10,23 +10,27 @@ The methods:
 
 The steps of the methods:
 
-- `analysis`: measures each frame's content and optical flow.
+- `analyzer`: measures each frame's content and optical flow.
 - `intervals`: chooses the keyframes.
 - `keyframes`: warps keyframes across several frames.
 - `restart`: chooses the pixels of a keyframe that get new strokes.
 - `warm_start`: warps and blends stylized frames into the initial image of a frame.
 - `new_people`: finds the skin and hair among the new pixels between keyframes.
 - `new_paint`: fills new pixels from the user's paintings.
-- `frame_optimizer`: runs the image optimiser of `nst` on a frame. Only this module has tensors.
+- `frame_optimizer`: runs the image optimiser of `nst` on a frame.
 - `rendering`: corrects a canvas by what has changed in the content, for the output.
 - `detail`: finds and corrects changes of thin structures, such as text.
 - `sharpness`: restores the contrast that warping and blending remove.
 
 The data:
 
+- `analysis`: what is known about a frame before stylization, and its upload to the device.
 - `canvas`: a stylized frame, and all that follows the scene with its strokes.
 - `state`: the canvases that are carried from frame to frame.
 - `context`: the settings and estimators with which a shot is stylized.
+
+What depends only on the input is analysed ahead on the CPU. What depends on stylized frames is a
+tensor on the job's device.
 
 Terms that the modules share:
 
@@ -34,13 +38,14 @@ Terms that the modules share:
 - Normalised frame: the active area, divided by the illumination gain of fades, lamps and flashes.
 - (H, W) is the render size, and (h, w) the working resolution, at which flow and masks are
   computed. Inside the methods, both sizes cover only the active area.
-- Images and their differences are in 8-bit grey levels, also as float32. Masks are in [0, 1].
+- Images and their differences are in 8-bit grey levels, also as float32, except in a `WarmStart`.
+- Masks are (1, 1, h, w) in [0, 1], and flows (1, 2, h, w) in pixels.
 - Strokes: the brush texture that stylization adds to the content.
 - Keyframe: a frame that is stylized ahead of the frames before it, as a long-term reference. A
   given keyframe is supplied from outside: a painting, or a frame that was stylized elsewhere.
 - Painting: a frame that the user has painted over, and has passed to `--keyframes`.
 - Reference: a stylized frame that is warped to the current frame. The "reference frame" of a shot
   is unrelated: it is the input frame to which the colour transfer is fitted.
-- Content descriptor: the colour-transferred frame, (h, w, C), by which frames are compared.
+- Content descriptor: the colour-transferred frame, (1, C, h, w), by which frames are compared.
 - Warp confidence: how well a warped reference matches the current frame, per pixel, in [0, 1].
 """

@@ -8,19 +8,26 @@ from collections.abc import Mapping
 from enum import IntEnum, auto
 from typing import NamedTuple
 
-import cv2
-import numpy as np
-import numpy.typing as npt
+import torch
+from torch import Tensor
 
-from vidstyle.ops.filters import add_change, blend_images
-from vidstyle.ops.resize import resize, size_of
-from vidstyle.ops.warp import flow_to_positions, oversample, warp_array, warp_oversampled
-from vidstyle.temporal.analysis import FrameAnalysis
+from vidstyle.ops.filters import is_blank
+from vidstyle.ops.pixels import (
+    add_change,
+    blend_images,
+    join_channel,
+    take_colors,
+    take_fourth_channel,
+)
+from vidstyle.ops.replay import replayable
+from vidstyle.ops.resize import resample, size_of
+from vidstyle.ops.warp import oversample, sample, warp_oversampled, warp_pixels
+from vidstyle.temporal.analysis import FrameContent
 from vidstyle.temporal.sharpness import measure_variance
-from vidstyle.types import AnyArray, FloatArray, Flow, Mask, People, Size
+from vidstyle.types import People, Size
 
 _MAX_OVERSAMPLED_SIDE_PX = 16383
-"""Longest side, in pixels, of an image that `cv2.remap` still accepts at twice the size."""
+"""Longest side, in pixels, of an image that OpenCV still accepts at twice the size."""
 
 
 class Map(IntEnum):
@@ -59,29 +66,26 @@ class Canvas(NamedTuple):
     it was last stylized. Comparing the record with a later frame shows where the image is valid.
     """
 
-    pixels: AnyArray
-    """The stylized RGB image and the depicted `detail`, (H, W, 4), as uint8 or float32."""
-    maps: FloatArray
-    """Each `Map`, then `correction` and `descriptor`, (C, h, w). Channels come first, so that
-    reading a map needs no copy."""
+    pixels: Tensor
+    """The stylized RGB image and the depicted `detail`, (1, 4, H, W), as uint8 or float32."""
+    maps: Tensor
+    """Each `Map`, then `correction` and `descriptor`, (1, C, h, w)."""
 
     @classmethod
     def create(
-        cls, image: AnyArray, frame: FrameAnalysis, people: People[Mask], dtype: npt.DTypeLike
+        cls, image: Tensor, content: FrameContent, people: People[Tensor], is_painted: bool
     ) -> Canvas:
-        """Returns the canvas of a frame that has just been stylized, given its image, (H, W, 3)."""
-        if image.dtype != dtype:
-            image = cv2.convertScaleAbs(image)
-        pixels = cv2.cvtColor(image, cv2.COLOR_RGB2RGBA)
-        cv2.insertChannel(frame.content.detail.astype(dtype, copy=False), pixels, 3)
-        descriptor = np.moveaxis(frame.content.descriptor, 2, 0)
-        maps = np.zeros((_DESCRIPTOR.start + len(descriptor), *people.skin.shape), np.float32)
-        maps[_DESCRIPTOR] = descriptor
-        maps[[Map.FACES, Map.SKIN, Map.HAIR]] = people
+        """Returns the canvas of a frame that has just been stylized.
+
+        Args:
+            image: the stylized frame in grey levels, (1, 3, H, W), in the dtype of the canvas.
+            is_painted: whether the shot has paintings.
+        """
         # People in a painting never restart, so no blend of strokes weakens their coarse band.
-        skin = people.skin * (not frame.shot.paintings)
-        maps[[Map.FINE_VARIANCE, Map.COARSE_VARIANCE]] = measure_variance(image, skin)
-        return cls(pixels, maps)
+        variances = measure_variance(image, people.skin * (not is_painted))
+        zeros = torch.zeros_like(people.skin).expand(-1, _DESCRIPTOR.start - Map.BRUSHWORK, -1, -1)
+        maps = torch.cat([*people, variances, zeros, content.descriptor], dim=1)
+        return cls(join_channel(image, content.detail.to(image.dtype)), maps)
 
     def __hash__(self) -> int:
         """Returns a hash of the identity, by which a keyframe's `oversample` is cached."""
@@ -90,83 +94,82 @@ class Canvas(NamedTuple):
     @property
     def working_size(self) -> Size:
         """The size of the maps, (h, w)."""
-        return size_of(self.maps[0])
+        return size_of(self.maps)
 
     @property
-    def detail(self) -> AnyArray:
-        """The `FrameContent.detail` that the image depicts, (H, W), in the image's dtype."""
-        return cv2.extractChannel(self.pixels, 3)
+    def detail(self) -> Tensor:
+        """The `FrameContent.detail` that the image depicts, (1, 1, H, W), in the image's dtype."""
+        return take_fourth_channel(self.pixels)
 
     @property
-    def descriptor(self) -> FloatArray:
-        """The `FrameContent.descriptor` that the image depicts, (h, w, C)."""
-        return np.dstack([*self.maps[_DESCRIPTOR]])
+    def descriptor(self) -> Tensor:
+        """The `FrameContent.descriptor` that the image depicts, (1, C, h, w)."""
+        return self.maps[:, _DESCRIPTOR]
 
     @property
-    def correction(self) -> FloatArray:
-        """The sum of the smooth changes that belong to the image but not to `pixels`, (h, w, 3)."""
-        return np.dstack([*self.maps[_CORRECTION]])
+    def correction(self) -> Tensor:
+        """The sum of the smooth changes that belong to the image but not to `pixels`, as RGB."""
+        return self.maps[:, _CORRECTION]
 
     @property
-    def people(self) -> People[Mask]:
+    def people(self) -> People[Tensor]:
         """The masks of people with which the pixels were stylized."""
-        return People(self.maps[Map.FACES], self.maps[Map.SKIN], self.maps[Map.HAIR])
+        return People(self.get(Map.FACES), self.get(Map.SKIN), self.get(Map.HAIR))
 
-    def to_image(self, change: FloatArray | float = 0) -> AnyArray:
-        """Returns the stylized image, (H, W, 3), plus a further smooth change, (h, w, 3)."""
-        colors = cv2.cvtColor(self.pixels, cv2.COLOR_RGBA2RGB)
-        return add_change(colors, self.correction + change)
+    def get(self, name: Map) -> Tensor:
+        """Returns a map, (1, 1, h, w), without a copy."""
+        return self.maps.narrow(1, name, 1)
 
-    def to_working_image(self) -> FloatArray:
-        """Returns the stylized image at the working resolution, (h, w, 3)."""
-        return resize(self.pixels, self.working_size, "area")[..., :3] + self.correction
+    def to_image(self, change: Tensor | float = 0) -> Tensor:
+        """Returns the stylized image, (1, 3, H, W), plus a further smooth change, (1, 3, h, w)."""
+        return add_change(take_colors(self.pixels), self.correction + change)
 
-    def with_maps(self, values: Mapping[Map, FloatArray | float]) -> Canvas:
-        """Returns a canvas in which these maps have other values, each (h, w) or a number."""
-        maps = self.maps.copy()
+    def to_working_image(self) -> Tensor:
+        """Returns the stylized image at the working resolution, (1, 3, h, w) in [0, 1]."""
+        colors = resample(self.pixels, self.working_size, "area")[:, :3].contiguous()
+        return (self.correction + colors).div_(255).clamp_(0, 1)
+
+    def with_maps(self, values: Mapping[Map, Tensor]) -> Canvas:
+        """Returns a canvas in which these maps have other values, each (1, 1, h, w)."""
+        canvas = Canvas(self.pixels, self.maps.clone())
         for name, value in values.items():
-            maps[name] = value
-        return Canvas(self.pixels, maps)
+            canvas.get(name).copy_(value)
+        return canvas
 
-    def correct(self, change: FloatArray, depicted_change: FloatArray | None = None) -> Canvas:
-        """Adds a smooth change to the image, and another to the depicted colours, (h, w, 3)."""
-        maps = self.maps.copy()
-        maps[_CORRECTION] += np.moveaxis(change, 2, 0)
+    def correct(self, change: Tensor, depicted_change: Tensor | None = None) -> Canvas:
+        """Adds a smooth change to the image, and another to the depicted colours, (1, 3, h, w)."""
+        canvas = Canvas(self.pixels, self.maps.clone())
+        canvas.correction.add_(change)
         if depicted_change is not None:
-            maps[_DESCRIPTOR][:3] += np.moveaxis(depicted_change, 2, 0)
-        return Canvas(self.pixels, maps)
+            canvas.descriptor[:, :3].add_(depicted_change)
+        return canvas
 
-    def oversample(self) -> AnyArray | None:
-        """Returns `pixels` at twice the size for `warp`, or None if that would be too large."""
+    def oversample(self) -> Tensor | None:
+        """Returns `pixels`, prepared for a fast `warp`, or None if they are too large for that."""
         fits = max(size_of(self.pixels)) <= _MAX_OVERSAMPLED_SIDE_PX
         return oversample(self.pixels) if fits else None
 
-    def warp(self, flow: Flow, oversampled: AnyArray | None = None) -> Canvas:
-        """Warps all channels backwards by a flow, (h, w, 2). Zero flow keeps a pixel exactly.
+    def warp(self, flow: Tensor, oversampled: Tensor | None = None) -> Canvas:
+        """Warps all channels backwards by a flow, (1, 2, h, w). Zero flow keeps a pixel exactly.
 
         Args:
             oversampled: the result of `oversample`, which is several times faster to warp. Omit it
                 for a result that lasts beyond an interval, which needs Lanczos interpolation.
         """
-        if not flow.any():
+        if is_blank(flow):
             return self
-        positions, maps = flow_to_positions(flow), np.zeros_like(self.maps)
-        for channel, (source, target) in enumerate(zip(self.maps, maps, strict=True)):
-            # Colours must stay sharp, whereas masks must not overshoot.
-            mode = cv2.INTER_LINEAR if channel < len(Map) else cv2.INTER_CUBIC
-            if channel == Map.PADDING:
-                cv2.remap(source, positions, None, mode, target, borderValue=1)
-            elif source.any():
-                cv2.remap(source, positions, None, mode, target, cv2.BORDER_REPLICATE)
+        # Colours must stay sharp, whereas masks must not overshoot.
+        masks, colors = self.maps[:, : len(Map)], self.maps[:, len(Map) :]
+        maps = torch.cat([sample(masks, flow), sample(colors, flow, "bicubic")], dim=1)
+        maps[:, Map.PADDING, None] = sample(self.get(Map.PADDING), flow, fill=1)
         if oversampled is None:
-            return Canvas(warp_array(self.pixels, flow), maps)
+            return Canvas(warp_pixels(self.pixels, flow), maps)
         return Canvas(warp_oversampled(oversampled, flow), maps)
 
-    def blend(self, other: Canvas, alpha: Mask) -> Canvas:
-        """Interpolates all channels towards `other`, by `alpha`, (h, w). Equal pixels stay."""
-        if other is self or not alpha.any():
+    @replayable
+    def blend(self, other: Canvas, alpha: Tensor) -> Canvas:
+        """Interpolates all channels towards `other`, by a mask. Equal pixels stay as they are."""
+        if is_blank(alpha):
             return self
-        maps = np.empty_like(self.maps)
-        for target, start, end in zip(maps, self.maps, other.maps, strict=True):
-            np.add(start, alpha * (end - start), out=target)  # one plane stays in the CPU's cache
-        return Canvas(blend_images(self.pixels, other.pixels, alpha), maps)
+        pixels = blend_images(self.pixels, other.pixels, alpha)
+        return Canvas(pixels, torch.lerp(self.maps, other.maps, alpha))

@@ -1,19 +1,24 @@
 """The settings, estimators and callbacks with which a shot is stylized."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Generator, Iterable, Mapping
 from dataclasses import dataclass
 
+import torch
+from torch import Tensor
+
+from vidstyle.concurrency import parallel_map
 from vidstyle.config.settings import Settings
+from vidstyle.device import supports_threads
 from vidstyle.flow.estimators import FlowEstimator
 from vidstyle.nst.image_stylizer import ImageStylizer
 from vidstyle.progress import StepCallback
 from vidstyle.shots.shot_state import Painting
 from vidstyle.shots.style_schedule import StyleSchedule
 from vidstyle.synthesis.analogy import Analogy
-from vidstyle.types import FloatArray, ImageArray, ImageUint8, Mask, People
+from vidstyle.types import FloatArray, ImageArray, People
 
-PeopleSearch = Callable[[ImageUint8, bool], People[Mask]]
-"""`find_people` with a job's detector, given an image, (h, w, 3), and `is_coarse`."""
+PeopleSearch = Callable[[Tensor, bool], People[Tensor]]
+"""`find_people` with a job's detector, given a `FrameContent.image` and `is_coarse`."""
 
 
 @dataclass(frozen=True)
@@ -21,6 +26,7 @@ class ShotContext:
     """All that `driver.stylize_shot` needs besides the frames. `Engine` builds the context."""
 
     settings: Settings
+    device: torch.device
     find_people: PeopleSearch
     create_stylizer: Callable[[FloatArray], ImageStylizer]
     """Fits an image optimiser's colour transfer to a reference frame, (h, w, 3) in [0, 1]."""
@@ -36,3 +42,11 @@ class ShotContext:
     """Callback that receives the progress of the optimisation."""
     runs_ahead: bool
     """Whether a thread may stylize later keyframes, one interval ahead of the other frames."""
+
+    def map_ahead[Item, Result](
+        self, function: Callable[[Item], Result], items: Iterable[Item], count: int
+    ) -> Generator[Result]:
+        """Like `parallel_map`, for a function that uses the device, which may forbid threads."""
+        if supports_threads(self.device):
+            return parallel_map(function, items, count)
+        return (function(item) for item in items)

@@ -13,19 +13,21 @@ from functools import cache, lru_cache, partial
 from itertools import chain, dropwhile, islice, takewhile
 from typing import NamedTuple
 
-from vidstyle.concurrency import TaskQueue, parallel_map, thread_count
+import torch
+
+from vidstyle.concurrency import parallel_map
 from vidstyle.errors import UsageError
 from vidstyle.nst.schedule import MIN_SIDE_PX
+from vidstyle.ops.convert import move
+from vidstyle.ops.dispatch import view_array
 from vidstyle.ops.resize import size_of
-from vidstyle.ops.style_blend import StyleBlend
 from vidstyle.progress import Step
-from vidstyle.shots.noise import NOISE_GAP_FRAMES
 from vidstyle.shots.normalization import NormalizedFrame, normalize_frames
 from vidstyle.shots.scan import ShotScan
 from vidstyle.shots.shot_state import ShotState, analyze_shot
-from vidstyle.subjects.captions import SEARCH_INTERVAL_FRAMES
 from vidstyle.temporal import propagation, ruder
-from vidstyle.temporal.analysis import FrameAnalysis, FrameContent, add_flow, create_describer
+from vidstyle.temporal.analysis import FrameAnalysis, FrameContent
+from vidstyle.temporal.analyzer import FrameAnalyzer
 from vidstyle.temporal.canvas import Canvas
 from vidstyle.temporal.context import ShotContext
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
@@ -44,7 +46,7 @@ _Unrendered = tuple[FrameAnalysis, Callable[[], AnyArray], PropagationState | No
 
 
 class Checkpoint(NamedTuple):
-    """All that `stylize_shot` needs to resume a shot after a keyframe."""
+    """All that `stylize_shot` needs to resume a shot after a keyframe, on the CPU."""
 
     shot: ShotState
     """The measurements of the shot after the keyframe."""
@@ -140,7 +142,8 @@ def stylize_shot(
     normalized, read_end = _append_end_keyframe(normalized, bounds.end, scan, context)
     # The first interval ends at the first clear frame: frame 0, except in a fade-in.
     first_length = 0 if checkpoint else max(scan.reference + 1 - first.index, 1)
-    with closing(_analyze_frames(normalized, shot, checkpoint, context)) as analyses:
+    content = checkpoint.content if checkpoint else None
+    with closing(FrameAnalyzer(shot, content, context).analyze(normalized)) as analyses:
         started: Iterator[FrameAnalysis] = analyses
         if start is not None:
             given = next(analyses)._replace(given_keyframe=first.normalize_finished(start))
@@ -149,8 +152,8 @@ def stylize_shot(
 
         # 4. Stylize each interval: first its keyframe, then all frames.
         optimizer = FrameOptimizer(context, lru_cache(1)(Canvas.oversample))
-        state = checkpoint.state if checkpoint else None
-        with closing(_add_keyframes(intervals, checkpoint, optimizer)) as planned:
+        state = move(checkpoint.state, context.device) if checkpoint else None
+        with closing(_add_keyframes(intervals, content, state, optimizer)) as planned:
             yield from _render_intervals(planned, state, optimizer)
 
 
@@ -170,8 +173,7 @@ def _replay_shot(
     shot, normalized = analyze_shot(normalized, scan.reference, context.settings)
     for frame in takewhile(lambda frame: frame.index < stop, normalized):
         if frame.index in context.paintings:
-            describe = create_describer(shot, None, context)
-            shot = describe([frame], context.schedule.at(frame.original))[0].shot
+            shot = FrameAnalyzer(shot, None, context).analyze_alone(frame).shot
         else:
             shot = shot.follow(frame, context.settings)
     return shot
@@ -195,71 +197,24 @@ def _append_end_keyframe(
     return chain(frames, [frame]), lambda: frame.normalize_finished(end.read_image())
 
 
-def _analyze_frames(
-    frames: Iterator[NormalizedFrame],
-    shot: ShotState,
-    checkpoint: Checkpoint | None,
-    context: ShotContext,
-) -> Generator[FrameAnalysis]:
-    """Yields the content, flow and captions of each frame, which are computed one interval ahead.
-
-    Args:
-        shot: the measurements of the shot before the first of `frames`.
-    """
-    mode = context.settings.video_mode
-    pool = TaskQueue[FrameAnalysis](thread_count())
-    describe = create_describer(shot, checkpoint.content if checkpoint else None, context)
-
-    def submit(item: tuple[list[NormalizedFrame], StyleBlend]) -> None:
-        """Describes the next frame, and has the pool estimate the frame's flow at once."""
-        described = describe(*item)
-        # The occlusion mask of the published method needs the flow in both directions.
-        pool.submit(add_flow, context.flow_estimator, mode.is_published, described)
-
-    def read_windows() -> Iterator[tuple[list[NormalizedFrame], StyleBlend]]:
-        for window in _look_ahead(frames):
-            upcoming.append(window[0])
-            yield window, context.schedule.at(window[0].original)
-
-    upcoming: deque[NormalizedFrame] = deque()
-    captions, reach = shot.captions, 2 * SEARCH_INTERVAL_FRAMES
-    submitted = parallel_map(submit, read_windows(), max(mode.interval_frames, reach), threads=1)
-    with pool, closing(submitted):
-        for _ in submitted:
-            frame = next(pool.results())
-            while upcoming and upcoming[0].position <= frame.source.position + reach:
-                later = upcoming.popleft()
-                is_due = later.position >= captions.next_position
-                if is_due and frame.stylizer.settings.keeps_subjects:
-                    captions = captions.follow(later.position, later.unclipped)
-            yield frame._replace(shot=frame.shot._replace(captions=captions))
-
-
-def _look_ahead(frames: Iterator[NormalizedFrame]) -> Iterator[list[NormalizedFrame]]:
-    """Yields a list for each frame: the frame, and up to `NOISE_GAP_FRAMES` following frames."""
-    window = [*islice(frames, NOISE_GAP_FRAMES + 1)]
-    while window:
-        yield window
-        window = [*window[1:], *islice(frames, 1)]
-
-
 def _add_keyframes(
     intervals: Iterator[Interval],
-    start: Checkpoint | None,
+    content: FrameContent | None,
+    state: PropagationState | None,
     optimizer: FrameOptimizer,
 ) -> Generator[_Planned]:
     """Yields each interval with its stylized keyframe, which depends only on the keyframe before.
 
-    In a job on files on a CPU (`ShotContext.runs_ahead`), a thread stylizes the keyframes one
+    In a job on files (`ShotContext.runs_ahead`), a thread stylizes the keyframes one
     interval ahead. The first keyframe stays on the calling thread, so that its intermediate images
     are shown at once.
 
     Args:
-        start: the checkpoint before the intervals. None at the start of a shot.
+        content, state: the frame and the state before the intervals. None at the start of a shot.
     """
     context = optimizer.context
     has_keyframes = not context.settings.video_mode.is_published
-    content, keyframe = (start.content, start.state.keyframe) if start else (None, None)
+    keyframe = state.keyframe if state else None
 
     def add_keyframe(optimizer: FrameOptimizer, interval: Interval) -> _Planned:
         nonlocal content, keyframe
@@ -269,7 +224,7 @@ def _add_keyframes(
             interval = interval.follow_camera(content or interval.frames[0].content, is_flow_noisy)
         last = interval.frames[-1]
         if content is None or interval.has_given_keyframe:
-            keyframe = optimizer.stylize(last)
+            keyframe = optimizer.stylize(last.upload(context.device))
         elif not has_keyframes:
             keyframe = None
         elif keyframe and interval.changed:
@@ -302,10 +257,10 @@ def _render_intervals(
         state: the state before the intervals. None at the start of a shot.
     """
     for interval, keyframe in planned:
-        with closing(_stylize_interval(interval, keyframe, state, optimizer)) as states:
-            for result in parallel_map(_render, states, _RENDERED_AHEAD_FRAMES):
-                if result.checkpoint:
-                    state = result.checkpoint.state
+        with closing(_stylize_interval(interval, keyframe, state, optimizer)) as frames:
+            rendered = optimizer.context.map_ahead(_render, frames, _RENDERED_AHEAD_FRAMES)
+            for result, keyframe_state in rendered:
+                state = keyframe_state or state
                 yield result
         del interval  # frees this interval's frames before more frames are read
 
@@ -324,30 +279,42 @@ def _stylize_interval(
         state: the state after the previous interval. None at the start of a shot.
     """
     last, settings = interval.frames[-1], optimizer.context.settings
+    device = optimizer.context.device
     changed = interval.changed  # the frames that are neither black nor repeated
     if keyframe:
         stylizations = propagation.stylize_interval(interval, state, keyframe, optimizer)
     else:
         assert state is not None  # either method stylizes a shot's first frame as a keyframe
-        stylizations = (ruder.stylize_frame(frame, state, optimizer) for frame in changed)
+        uploads = (frame.upload(device) for frame in changed)
+        stylizations = ((frame, ruder.stylize_frame(frame, state, optimizer)) for frame in uploads)
 
     # Only the long-term loss of Ruder's method keeps a history.
     history = deque(state.history if state else (), max(settings.long_term_distances, default=0))
     draw = None
     for frame in interval.shown:
         if any(frame is other for other in changed):
-            state, draw = PropagationState(next(stylizations), keyframe), None
+            uploaded, canvas = next(stylizations)
+            state = PropagationState(canvas, keyframe)
+            draw = cache(partial(_draw, canvas, uploaded.content))
         assert state is not None  # the first frame of a shot always counts as changed
-        draw = draw or cache(partial(render, state.previous, frame.content))
+        draw = draw or cache(partial(_draw, state.previous, move(frame.content, device)))
         if frame.given_keyframe is not None:  # earlier strokes must not replace the user's paint
             history.clear()
-        history.append(PastFrame(frame.content.image, state.previous))
+        history.append(PastFrame(view_array(frame.content.image), state.previous))
         yield frame, draw, state._replace(history=tuple(history)) if frame is last else None
 
 
-def _render(unrendered: _Unrendered) -> StylizedFrame:
-    """Returns the output frame, with letterbox and display gain. A keyframe has a checkpoint."""
+def _draw(canvas: Canvas, content: FrameContent) -> AnyArray:
+    """Renders a canvas, and returns the image on the CPU, (H, W, 3) in grey levels."""
+    return view_array(render(canvas, content).contiguous(memory_format=torch.channels_last))
+
+
+def _render(unrendered: _Unrendered) -> tuple[StylizedFrame, PropagationState | None]:
+    """Returns the output frame, with letterbox and display gain, and a keyframe's state."""
     frame, draw, state = unrendered
     image = frame.source.restore(draw().copy())  # a caller may edit a frame that is then repeated
-    checkpoint = Checkpoint(frame.shot, frame.content, state) if state else None
-    return StylizedFrame(frame.source.original, image, checkpoint)
+    checkpoint = None
+    if state:
+        shot = frame.shot._replace(captions=frame.read_captions())
+        checkpoint = Checkpoint(shot, frame.content, move(state, "cpu"))
+    return StylizedFrame(frame.source.original, image, checkpoint), state

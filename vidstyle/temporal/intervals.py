@@ -7,6 +7,7 @@ from itertools import islice
 from typing import NamedTuple
 
 from vidstyle.flow.camera import is_camera_static, stabilize_flows
+from vidstyle.ops.dispatch import view_array
 from vidstyle.progress import timed
 from vidstyle.temporal.analysis import FrameAnalysis, FrameContent
 from vidstyle.temporal.context import ShotContext
@@ -64,7 +65,8 @@ class Interval(NamedTuple):
         """
         # The middle frame reveals a camera that has moved away and back.
         ends = self.frames[-1].content, self.frames[len(self.frames) // 2].content
-        if all(is_camera_static(end.image, start.image, end.noise.margin) for end in ends):
+        first = view_array(start.image)
+        if all(is_camera_static(view_array(end.image), first, end.noise.margin) for end in ends):
             frames = [frame._replace(is_camera_static=True) for frame in self.frames]
             return self._replace(frames=frames)
         if not is_flow_noisy:
@@ -75,12 +77,12 @@ class Interval(NamedTuple):
 
         moved = [*filter(has_flow, self.frames)]
         flows = stabilize_flows(
-            [start.image, *(frame.content.image for frame in moved)],
+            [first, *(view_array(frame.content.image) for frame in moved)],
             [frame.backward_flow for frame in moved],
             [frame.content.noise.margin for frame in moved],
         )
         frames = [
-            frame._replace(backward_flow=next(flows)) if has_flow(frame) else frame
+            frame._replace(backward_flow=flows.pop(0)) if has_flow(frame) else frame
             for frame in self.frames
         ]
         return self._replace(frames=frames)

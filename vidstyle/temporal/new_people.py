@@ -5,16 +5,21 @@ was warped along with the strokes, and the hue of skin. The detector only breaks
 hue of its own, and is told by the colour of the hair nearby.
 """
 
-import numpy as np
+from typing import NamedTuple
+
+import torch
+from torch import Tensor
 
 from vidstyle.flow.occlusion import clean_mask, extract_skin_hue
-from vidstyle.ops.filters import close_mask, grow_mask, ramp, shrink_mask
-from vidstyle.ops.resize import resize, shrink, size_of
+from vidstyle.ops.filters import close_mask, grow_mask, is_blank, ramp, shrink_mask
+from vidstyle.ops.pixels import to_unit_range
+from vidstyle.ops.replay import replayable
+from vidstyle.ops.resize import fit_size, resample, size_of
 from vidstyle.progress import timed
 from vidstyle.subjects.people import spread_hair
 from vidstyle.temporal.analysis import FrameContent
 from vidstyle.temporal.context import PeopleSearch
-from vidstyle.types import Mask, People, to_float
+from vidstyle.types import People
 
 _MAX_DOUBTFUL_FRACTION = 0.003
 """Fraction of a frame in which the warped mask and the hue may disagree without a detection."""
@@ -42,6 +47,23 @@ _OUTLINE_PX = 4
 working-resolution pixels."""
 
 
+class _Estimate(NamedTuple):
+    """The masks that the warp and the colours give for a frame, without the detector."""
+
+    hue: Tensor
+    """The pixels in the hue of skin."""
+    interior: Tensor
+    """The warped skin without its outline."""
+    certain_skin: Tensor
+    """Limbs, and the skin on which the warp and the hue agree."""
+    skin: Tensor
+    hair: Tensor
+    guessed_hair: Tensor
+    """The new pixels that only their dark colour makes hair."""
+    doubts: Tensor
+    """The fractions of the frame in which the skin and the hair are doubtful, (2,)."""
+
+
 class NewPeopleFinder:
     """Finds people in the consecutive frames of one keyframe interval.
 
@@ -49,89 +71,114 @@ class NewPeopleFinder:
         expected: the people of the keyframe that ends the interval.
     """
 
-    def __init__(self, search: PeopleSearch, expected: People[Mask]) -> None:
+    def __init__(self, search: PeopleSearch, expected: People[Tensor]) -> None:
         self._search = search
         self._expects_hair = bool(clean_mask(expected.hair).any())
         self._max_doubt = _MAX_DOUBTFUL_FRACTION
 
     @timed("optimisation")
     def find(
-        self, content: FrameContent, warped: People[Mask], new: Mask
-    ) -> tuple[People[Mask], Mask]:
+        self, content: FrameContent, warped: People[Tensor], new: Tensor
+    ) -> tuple[People[Tensor], Tensor]:
         """Finds the people in a frame's new pixels.
 
         Args:
             warped: the `Canvas.people` of the frame's warm start.
-            new: the pixels that get new strokes, (h, w) in [0, 1].
+            new: the pixels that get new strokes.
 
         Returns:
             The masks of the people, and the `find_missed_hair` that needs new strokes too. The
             masks are valid only in the pixels that get new strokes.
         """
-        hair = _follow_hair(content, warped.hair, 1 - new)
-        hue = extract_skin_hue(content.descriptor)
-        interior = shrink_mask(warped.skin, _OUTLINE_PX)
-        reach_px = round(_REACH_FRACTION * max(new.shape))
-        limb_px = round(_LIMB_RADIUS_FRACTION * max(new.shape))
-        # Near a person, a thin shape in the hue of skin is a limb. A wide shape may be wood.
-        is_wide = grow_mask(shrink_mask(hue * (1 - warped.skin), limb_px), 2 * limb_px)
-        limbs = ramp(hue, *_LIMB_HUES) * (1 - is_wide) * grow_mask(warped.skin, reach_px)
-        estimate = np.maximum.reduce([interior, limbs, hue * warped.skin])
-        unexpected = (hue - estimate - hair).clip(0)
-        agreed = interior * (_fill_highlights(hue) > 0.5)
-        missing = interior - agreed
-        doubt = float(np.mean(new * np.maximum(unexpected, missing)))
-        # Far from the warped hair, what only its dark colour makes hair may be a coat.
-        guessed = new * hair * (1 - hue)
-        far_guessed = guessed * (1 - grow_mask(warped.hair * (1 - new), limb_px))
-        if doubt <= self._max_doubt and far_guessed.mean() <= _MAX_DOUBTFUL_FRACTION:
-            skin = np.minimum(estimate, 1 - hair)
-            return People(np.minimum(warped.faces, skin), skin, hair), np.zeros_like(new)
+        estimate = _estimate_people(content.image, content.descriptor, warped, new)
+        doubt, hair_doubt = estimate.doubts.cpu().tolist()
+        if doubt <= self._max_doubt and hair_doubt <= _MAX_DOUBTFUL_FRACTION:
+            skin = torch.minimum(estimate.skin, 1 - estimate.hair)
+            people = People(torch.minimum(warped.faces, skin), skin, estimate.hair)
+            return people, torch.zeros_like(new)
 
         detected = self._search(content.image, True)
-        # A coarse mask spills over limbs, and so needs the support of one of the other estimates.
-        confirmed = detected.skin * np.maximum(hue, interior)
-        skin = np.maximum.reduce([detected.faces, confirmed, limbs, agreed])
-        # A coarse search that finds no hair at all has missed a small head.
-        refuted = guessed * (1 - detected.hair) * detected.hair.max()
-        hair = np.maximum(hair - refuted, detected.hair) * (1 - detected.faces)
-        missed = find_missed_hair(detected.hair, warped)
-        new_head = missed * (1 - grow_mask(warped.hair, reach_px))
-        correction = np.mean(new * np.abs(skin - estimate) + refuted + new_head)
+        people, missed, figures = _correct_estimate(estimate, detected, warped, new)
+        correction, hair_in_view = figures.cpu().tolist()
         # The first strands of a head that enters are too few for the detector.
-        known_hair = np.maximum(hair, warped.hair * (1 - new))
-        is_awaited = self._expects_hair and not clean_mask(known_hair).any()
+        is_awaited = self._expects_hair and not hair_in_view
         is_false_alarm = correction < _MAX_DOUBTFUL_FRACTION / _FALSE_ALARM_FACTOR
         backs_off = is_false_alarm and not is_awaited
         self._max_doubt = _FALSE_ALARM_FACTOR * doubt if backs_off else _MAX_DOUBTFUL_FRACTION
-        skin = np.minimum(skin, 1 - hair)
-        return People(detected.faces, skin, hair), missed
+        return people, missed
 
 
-def find_missed_hair(hair: Mask, warped: People[Mask]) -> Mask:
-    """Returns the hair, (h, w) in [0, 1], whose warped strokes were made as if it were scenery.
+@replayable
+def _estimate_people(
+    image: Tensor, descriptor: Tensor, warped: People[Tensor], new: Tensor
+) -> _Estimate:
+    hair = _follow_hair(image, warped.hair, 1 - new)
+    hue = extract_skin_hue(descriptor)
+    interior = shrink_mask(warped.skin, _OUTLINE_PX)
+    reach_px = round(_REACH_FRACTION * max(size_of(new)))
+    limb_px = round(_LIMB_RADIUS_FRACTION * max(size_of(new)))
+    # Near a person, a thin shape in the hue of skin is a limb. A wide shape may be wood.
+    is_wide = grow_mask(shrink_mask(hue * (1 - warped.skin), limb_px), 2 * limb_px)
+    limbs = ramp(hue, *_LIMB_HUES) * (1 - is_wide) * grow_mask(warped.skin, reach_px)
+    skin = interior.maximum(limbs).maximum(hue * warped.skin)
+    unexpected = (hue - skin - hair).clamp_min(0)
+    agreed = interior if is_blank(interior) else interior * (_fill_highlights(hue) > 0.5)
+    doubt = (new * torch.maximum(unexpected, interior - agreed)).mean()
+    # Far from the warped hair, what only its dark colour makes hair may be a coat.
+    guessed = new * hair * (1 - hue)
+    far_guessed = guessed * (1 - grow_mask(warped.hair * (1 - new), limb_px))
+    doubts = torch.stack([doubt, far_guessed.mean()])
+    return _Estimate(hue, interior, limbs.maximum(agreed), skin, hair, guessed, doubts)
+
+
+@replayable
+def _correct_estimate(
+    estimate: _Estimate, detected: People[Tensor], warped: People[Tensor], new: Tensor
+) -> tuple[People[Tensor], Tensor, Tensor]:
+    """Combines an estimate with the result of a coarse detection.
+
+    Returns:
+        The results of `NewPeopleFinder.find`, and two figures, (2,): the fraction of the frame that
+        the detection has corrected, and a number that is 0 unless hair is in view.
+    """
+    # A coarse mask spills over limbs, and so needs the support of one of the other estimates.
+    confirmed = detected.skin * torch.maximum(estimate.hue, estimate.interior)
+    skin = detected.faces.maximum(confirmed).maximum(estimate.certain_skin)
+    # A coarse search that finds no hair at all has missed a small head.
+    refuted = estimate.guessed_hair * (1 - detected.hair) * detected.hair.max()
+    hair = torch.maximum(estimate.hair - refuted, detected.hair) * (1 - detected.faces)
+    missed = find_missed_hair(detected.hair, warped)
+    reach_px = round(_REACH_FRACTION * max(size_of(new)))
+    new_head = missed * (1 - grow_mask(warped.hair, reach_px))
+    correction = (new * (skin - estimate.skin).abs() + refuted + new_head).mean()
+    known_hair = clean_mask(torch.maximum(hair, warped.hair * (1 - new)))
+    people = People(detected.faces, torch.minimum(skin, 1 - hair), hair)
+    return people, missed, torch.stack([correction, known_hair.max()])
+
+
+def find_missed_hair(hair: Tensor, warped: People[Tensor]) -> Tensor:
+    """Returns the hair whose warped strokes were made as if it were scenery.
 
     Such hair would stay in the style's colours.
     """
     return clean_mask(hair - warped.skin_and_hair)
 
 
-def _fill_highlights(hue: Mask) -> Mask:
-    """Fills the holes in a mask of the hue of skin, (h, w) in [0, 1], and keeps the outline."""
-    small = shrink(hue, _MAX_HIGHLIGHT_SIDE_PX, min_side=1)
-    filled = close_mask(small, round(_HIGHLIGHT_FRACTION * max(small.shape)))
-    return resize(filled, size_of(hue), "bilinear")
+def _fill_highlights(hue: Tensor) -> Tensor:
+    """Fills the holes in a mask of the hue of skin, and keeps the outline."""
+    small = resample(hue, fit_size(size_of(hue), _MAX_HIGHLIGHT_SIDE_PX, min_side=1))
+    filled = close_mask(small, round(_HIGHLIGHT_FRACTION * max(size_of(small))))
+    return resample(filled, size_of(hue), "bilinear")
 
 
-def _follow_hair(content: FrameContent, hair: Mask, trust: Mask | None = None) -> Mask:
-    """Fits the outline of a rough mask of hair, (h, w) in [0, 1], to the colours of a frame.
+def _follow_hair(image: Tensor, hair: Tensor, trust: Tensor) -> Tensor:
+    """Fits the outline of a rough mask of hair to the colours of a frame.
 
     Args:
-        trust: the pixels in which `hair` is reliable, (h, w) in [0, 1]. All pixels by default.
+        trust: the pixels in which `hair` is reliable.
     """
-    if not hair.any():
+    if is_blank(hair):
         return hair
-    weights = None if trust is None else trust.clip(_MIN_TRUST)
-    spread = spread_hair(hair, to_float(content.image), weights)
+    spread = spread_hair(hair, to_unit_range(image), trust.clamp_min(_MIN_TRUST))
     matching = (3 * spread - 1).clip(0, 1)  # a soft threshold at one half
-    return np.maximum(shrink_mask(hair, _OUTLINE_PX), matching)
+    return torch.maximum(shrink_mask(hair, _OUTLINE_PX), matching)

@@ -38,18 +38,21 @@ Each pixel has one flow vector, so in a dissolve or a reflection the strokes fol
 from collections.abc import Iterator, Sequence
 from contextlib import closing
 from itertools import islice
-from typing import Literal
+from typing import Literal, NamedTuple
 
-import numpy as np
+import torch
+from torch import Tensor
 
 from vidstyle.config.settings import Settings
 from vidstyle.flow.occlusion import clean_mask
 from vidstyle.nst.inputs import TemporalTarget, WarmStart
 from vidstyle.nst.schedule import plan_keyframe
-from vidstyle.ops.filters import max_channel
-from vidstyle.temporal.analysis import FrameAnalysis
+from vidstyle.ops.pixels import to_unit_range
+from vidstyle.ops.replay import replayable
+from vidstyle.ops.resize import size_of
+from vidstyle.temporal.analysis import DeviceFrame, FrameContent
 from vidstyle.temporal.canvas import Canvas, Map
-from vidstyle.temporal.frame_optimizer import ContentImage, FrameOptimizer
+from vidstyle.temporal.frame_optimizer import FrameOptimizer
 from vidstyle.temporal.intervals import Interval
 from vidstyle.temporal.keyframes import advance_keyframe, find_untracked_pixels, warp_keyframes
 from vidstyle.temporal.new_paint import copy_paint
@@ -64,7 +67,7 @@ from vidstyle.temporal.warm_start import (
     measure_support,
     warp_reference,
 )
-from vidstyle.types import AnyArray, Mask, People
+from vidstyle.types import People
 
 _Scope = Literal["new pixels", "moving pixels", "all pixels"]
 """The pixels of a frame that are optimised. "moving pixels" includes the new pixels."""
@@ -89,10 +92,24 @@ _MAX_RESTART_TEMPORAL_WEIGHT = 0.3
 would restore the old strokes, whose sharpening would then add up from keyframe to keyframe."""
 
 
+class _Blend(NamedTuple):
+    """The blend of a frame's references, with the masks that say what is left to do."""
+
+    canvas: Canvas
+    confidence: Tensor
+    """The highest warp confidence of any reference."""
+    new: Tensor
+    """The pixels that need new strokes."""
+    region: Tensor
+    """`new`, with its gaps closed."""
+    warped_update: Tensor
+    """The fraction of the optimiser's change that each warped pixel gets."""
+
+
 def stylize_interval(
     interval: Interval, state: PropagationState | None, end: Keyframe, optimizer: FrameOptimizer
-) -> Iterator[Canvas]:
-    """Yields the canvas of each frame of `interval.changed`, given the interval's keyframe.
+) -> Iterator[tuple[DeviceFrame, Canvas]]:
+    """Yields each frame of `interval.changed` with its canvas, given the interval's keyframe.
 
     A keyframe that does not stem from the keyframe before is shown unblended: a painting, the start
     of a loop or of the next segment, or the shot's first clear frame. The other frames then blend
@@ -101,7 +118,7 @@ def stylize_interval(
     Args:
         state: the state after the previous interval. None at the start of a shot.
     """
-    settings = optimizer.context.settings
+    context, settings = optimizer.context, optimizer.context.settings
     frames = interval.changed
     start, previous = (state.keyframe, state.previous) if state else (None, None)
     is_independent = state is None or interval.has_given_keyframe
@@ -114,20 +131,22 @@ def stylize_interval(
     else:
         scope, weight = "moving pixels", _KEYFRAME_WEIGHT
 
-    people_finder = NewPeopleFinder(optimizer.context.find_people, end.canvas.people)
-    references = warp_keyframes(frames, start, end, weight, optimizer.oversample_keyframe)
+    people_finder = NewPeopleFinder(context.find_people, end.canvas.people)
+    references = warp_keyframes(frames, start, end, weight, optimizer.oversample_keyframe, context)
     with closing(references):
         for frame, keyframes in islice(references, len(frames) - is_independent):
             previous = stylize_frame(frame, previous, keyframes, optimizer, people_finder, scope)
-            if frame is frames[-1]:  # repeated frames may follow, and would keep a faint trace
+            if (
+                frame.analysis is frames[-1]
+            ):  # repeated frames may follow, and would keep a faint trace
                 previous = previous.blend(end.canvas, end.traces)
-            yield previous
+            yield frame, previous
     if is_independent:
-        yield end.canvas
+        yield frames[-1].upload(context.device), end.canvas
 
 
 def stylize_frame(
-    frame: FrameAnalysis,
+    frame: DeviceFrame,
     previous: Canvas | None,
     keyframes: Sequence[Reference],
     optimizer: FrameOptimizer,
@@ -145,64 +164,76 @@ def stylize_frame(
     references = [*keyframes]
     if previous is not None:
         references.append(_warp_previous(frame, previous, optimizer.context.settings))
-    canvas, confidence = blend_references(references)
+    scope = "new pixels" if frame.has_paintings else scope
+    blend = _blend(frame.content, references, len(keyframes), scope)
 
     # 2. Give new strokes to what no reference shows. The result is the warm start.
-    canvas = mark_changed_detail(canvas, frame.content)
-    canvas, start, content = _fill_new_pixels(frame, canvas, confidence, optimizer, people_finder)
-
-    # 3. Optimise what is new or has moved, under the content, style and temporal losses.
-    if scope != "new pixels" and not frame.shot.paintings:
-        warped = _select_warped_pixels(keyframes, references, scope)
-        start = start._replace(update=np.maximum(start.update, warped))
-    return optimizer.optimize_frame(frame, canvas, start, content)
-
-
-def _warp_previous(frame: FrameAnalysis, previous: Canvas, settings: Settings) -> Reference:
-    """Warps the previous stylized frame to `frame`, with the blend weight `temporal_weight`."""
-    is_small = len(previous.pixels) <= _MAX_LANCZOS_SCALE * len(frame.backward_flow)
-    pixels = None if is_small else previous.oversample()
-    reference = warp_reference(frame, previous, frame.backward_flow, pixels)
-    return reference._replace(weight=settings.temporal_weight)
-
-
-def _fill_new_pixels(
-    frame: FrameAnalysis,
-    canvas: Canvas,
-    confidence: Mask,
-    optimizer: FrameOptimizer,
-    people_finder: NewPeopleFinder,
-) -> tuple[Canvas, WarmStart[AnyArray], ContentImage | None]:
-    """Initialises the disocclusions and the changed detail of a warped canvas.
-
-    Returns:
-        The filled canvas; its warm start at the working resolution, which updates the new pixels
-        and ties the others to the warped canvas; and the content image, if one was needed.
-    """
-    new = find_new_pixels(canvas, confidence)
-    region = clean_mask(new)  # isolated pixels are not worth new strokes
-    canvas, new = copy_paint(frame, canvas, np.minimum(new, region), optimizer.context, confidence)
+    canvas, new = copy_paint(frame, blend.canvas, blend.new, optimizer.context, blend.confidence)
     image = warped = canvas.to_working_image()
     content = None
     if new.any():
-        people, missed = people_finder.find(frame.content, canvas.people, new)
-        if optimizer.context.settings.keeps_subjects and not frame.shot.paintings:
-            new, region = np.maximum(new, missed), np.maximum(region, missed)
-        kept = canvas.people.transform(lambda mask: (1 - new) * mask)
-        content = optimizer.build_content(
-            frame, People(*map(np.maximum, people, kept, strict=True))
-        )
-        start = WarmStart(warped, update=new, reinitialize=np.ceil(region))
-        canvas = optimizer.initialize_new_pixels(frame, canvas, start, people, content)
+        start = WarmStart(warped, update=new, reinitialize=blend.region)
+        canvas, new, content = _fill_new_pixels(frame, canvas, start, optimizer, people_finder)
         image = canvas.to_working_image()
-    target = TemporalTarget(warped, weights=confidence * (1 - new))
-    return canvas, WarmStart(image, update=new, reinitialize=new, targets=[target]), content
+
+    # 3. Optimise what is new or has moved, under the content, style and temporal losses.
+    target = TemporalTarget(warped, weights=blend.confidence * (1 - new))
+    update = torch.maximum(new, blend.warped_update)
+    start = WarmStart(image, update, reinitialize=new, targets=[target])
+    return optimizer.optimize_frame(frame, canvas, start, content)
+
+
+def _warp_previous(frame: DeviceFrame, previous: Canvas, settings: Settings) -> Reference:
+    """Warps the previous stylized frame to `frame`, with the blend weight `temporal_weight`."""
+    is_small = size_of(previous.pixels)[0] <= _MAX_LANCZOS_SCALE * previous.working_size[0]
+    pixels = None if is_small else previous.oversample()
+    reference = warp_reference(frame, previous, frame.analysis.backward_flow, pixels)
+    return reference.with_weight(settings.temporal_weight)
+
+
+@replayable
+def _blend(
+    content: FrameContent, references: Sequence[Reference], keyframe_count: int, scope: _Scope
+) -> _Blend:
+    """Blends a frame's references: the keyframes, and then any previous frame."""
+    canvas, confidence = blend_references(references)
+    canvas = mark_changed_detail(canvas, content)
+    new = find_new_pixels(canvas, confidence)
+    region = clean_mask(new)  # isolated pixels are not worth new strokes
+    update = _select_warped_pixels(references[:keyframe_count], references, scope)
+    return _Blend(canvas, confidence, torch.minimum(new, region), region, update)
+
+
+def _fill_new_pixels(
+    frame: DeviceFrame,
+    canvas: Canvas,
+    start: WarmStart,
+    optimizer: FrameOptimizer,
+    people_finder: NewPeopleFinder,
+) -> tuple[Canvas, Tensor, Tensor]:
+    """Initialises the disocclusions and the changed detail of a warped canvas.
+
+    Args:
+        start: the canvas at the working resolution, the new pixels, and the region around them.
+
+    Returns:
+        The filled canvas; the new pixels, including any hair that was missed so far; and the
+        content image.
+    """
+    new, region = start.update, start.reinitialize
+    people, missed = people_finder.find(frame.content, canvas.people, new)
+    if optimizer.context.settings.keeps_subjects and not frame.has_paintings:
+        new, region = torch.maximum(new, missed), torch.maximum(region, missed)
+    kept = canvas.people.transform((1 - new).mul)
+    content = optimizer.build_content(frame, People(*map(torch.maximum, people, kept, strict=True)))
+    start = start._replace(update=new, reinitialize=region.ceil())
+    return optimizer.initialize_new_pixels(frame, canvas, start, people, content), new, content
 
 
 def _select_warped_pixels(
     keyframes: Sequence[Reference], references: Sequence[Reference], scope: _Scope
-) -> Mask:
-    """Returns the fraction of the optimiser's change that each warped pixel gets, (h, w) in [0, 1].
+) -> Tensor:
+    """Returns the fraction of the optimiser's change that each warped pixel gets.
 
     The keyframes in the blend undo a part of all earlier steps. Where no keyframe is blended in,
     the steps of consecutive frames would add up to scribbles, so such pixels get no change.
@@ -210,11 +241,13 @@ def _select_warped_pixels(
     Args:
         references: `keyframes`, and then the warped previous frame.
     """
+    if scope == "new pixels":
+        return torch.zeros_like(references[0].confidence)
     support = measure_support(keyframes, references)
     if scope == "all pixels":
         return support
-    has_moved = max_channel(np.abs(references[-1].flow)) > 0
-    return support * has_moved * clean_mask(has_moved.astype(np.float32))
+    has_moved = references[-1].flow.abs().amax(dim=1, keepdim=True).sign()
+    return support * has_moved * clean_mask(has_moved)
 
 
 def stylize_keyframe(interval: Interval, start: Keyframe, optimizer: FrameOptimizer) -> Keyframe:
@@ -226,24 +259,25 @@ def stylize_keyframe(interval: Interval, start: Keyframe, optimizer: FrameOptimi
     are left out, and marked in `Keyframe.validity`.
     """
     # 1. Warp the previous keyframe to this frame, and find what the warp does not show.
-    warped, confidence, flow, _ = advance_keyframe(start, interval.changed)
-    frame = interval.changed[-1]
+    analysis = interval.changed[-1]
+    frame = analysis.upload(optimizer.context.device)
+    warped, confidence, flow, _ = advance_keyframe(start, interval.changed, frame)
     warped = mark_changed_detail(warped, frame.content)
     new = find_new_pixels(warped, confidence)
-    keeps_traces = frame.shot.paintings or frame.source.noise_gain >= _MAX_TRACE_NOISE_GAIN
-    traces = np.zeros_like(new) if keeps_traces else find_traces(warped, frame.content)
-    if not frame.is_camera_static:
+    keeps_traces = frame.has_paintings or analysis.source.noise_gain >= _MAX_TRACE_NOISE_GAIN
+    traces = torch.zeros_like(new) if keeps_traces else find_traces(warped, frame.content)
+    if not analysis.is_camera_static:
         warped = relight(warped, frame.content, 1 - new)
 
     # 2. Choose the pixels that restart from the content image.
     people = optimizer.find_people(frame)
-    renewed, surround = people, warped.maps[Map.SURROUND]
-    if frame.shot.paintings or not optimizer.context.settings.keeps_subjects:
-        surround = np.zeros_like(new)  # people keep their strokes, like the scenery
+    renewed, surround = people, warped.get(Map.SURROUND)
+    if frame.has_paintings or not optimizer.context.settings.keeps_subjects:
+        surround = torch.zeros_like(new)  # people keep their strokes, like the scenery
         renewed = People(surround, surround, surround)
-    surround = np.maximum(surround, traces)
-    new = np.maximum(new, find_missed_hair(renewed.hair, warped.people))
-    untracked = find_untracked_pixels(interval.frames)
+    surround = torch.maximum(surround, traces)
+    new = torch.maximum(new, find_missed_hair(renewed.hair, warped.people))
+    untracked = find_untracked_pixels(interval.frames, optimizer.context.device)
     interval_fraction = len(interval.frames) / optimizer.context.settings.video_mode.interval_frames
     restart = choose_restart(new, flow, untracked, renewed, surround, interval_fraction)
     warped = warped.with_maps({Map.SURROUND: surround})
@@ -251,7 +285,7 @@ def stylize_keyframe(interval: Interval, start: Keyframe, optimizer: FrameOptimi
 
     # 3. Optimise those pixels. The temporal loss pulls them towards strokes that are still valid.
     if region.any():
-        image, mask = render(warped, frame.content), np.ceil(region)
+        image, mask = to_unit_range(render(warped, frame.content)), region.ceil()
         weight = _MAX_RESTART_TEMPORAL_WEIGHT / max(optimizer.context.settings.temporal_weight, 1)
         target = TemporalTarget(image, weight * confidence * (1 - restart.outdated))
         warm_start = WarmStart(image, update=mask, reinitialize=mask, targets=[target])

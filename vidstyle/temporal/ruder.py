@@ -17,52 +17,59 @@ repeated frames. The first frame, and the frames that lead up to a painting or t
 go through `propagation.stylize_interval`.
 """
 
-import numpy as np
+import torch
+from torch import Tensor
 
-from vidstyle.flow.occlusion import disocclusion_mask, weight_earlier_frames
+from vidstyle.flow.occlusion import disocclusion_mask, long_term_weights, non_occlusion_mask
 from vidstyle.nst.inputs import TemporalTarget, WarmStart
 from vidstyle.nst.schedule import plan_published_frame
-from vidstyle.temporal.analysis import FrameAnalysis, estimate_flows
+from vidstyle.ops.convert import to_tensor
+from vidstyle.ops.pixels import to_unit_range
+from vidstyle.temporal.analysis import DeviceFrame, estimate_flows
 from vidstyle.temporal.canvas import Canvas
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
 from vidstyle.temporal.state import PropagationState
 from vidstyle.temporal.warm_start import warp_reference
-from vidstyle.types import Flow, Mask
+from vidstyle.types import Flow
 
 
-def stylize_frame(
-    frame: FrameAnalysis, state: PropagationState, optimizer: FrameOptimizer
-) -> Canvas:
+def stylize_frame(frame: DeviceFrame, state: PropagationState, optimizer: FrameOptimizer) -> Canvas:
     """Stylizes frame i as in Ruder et al. 2016, given the state after frame i − 1."""
+    analysis, context = frame.analysis, optimizer.context
     # Start from the warped previous result (section 4.1), or where that is wrong, from the content.
-    previous, new = _warp_result(frame, state.previous, frame.backward_flow)
+    flows = analysis.backward_flow, analysis.forward_flow
+    previous, new, mask = _warp_result(frame, state.previous, *flows)
 
     # Warp each result i − j that exists, by the flow between frames i and i − j (eq. 9).
-    images, matches = [previous.to_image()], [1 - new]
-    flows = [[frame.backward_flow, frame.forward_flow]]
-    estimator = optimizer.context.flow_estimator
-    for distance in optimizer.context.settings.long_term_distances:
+    results, masks = [previous], [mask]
+    for distance in context.settings.long_term_distances:
         if distance <= len(state.history):
             content, result = state.history[-distance]
-            flows.append(
-                [*estimate_flows(estimator, frame, frame.source.index - distance, content)]
-            )
-            warped, mismatch = _warp_result(frame, result, flows[-1][0])
-            images.append(warped.to_image())
-            matches.append(1 - mismatch)
+            index = analysis.source.index - distance
+            backward, forward = estimate_flows(context.flow_estimator, analysis, index, content)
+            warped, _, mask = _warp_result(frame, result, backward, forward)
+            results.append(warped)
+            masks.append(mask)
 
-    # c is 0 where the two flows disagree, and on motion boundaries (eq. 5 and 6).
-    # Our flow is cruder than the paper's, so c is also 0 where the content does not match.
     # Each pixel is tied only to the nearest result that shows the pixel (eq. 10).
-    targets = [*map(TemporalTarget, images, weight_earlier_frames(flows, matches), strict=True)]
+    images = [to_unit_range(result.to_image()) for result in results]
+    targets = [*map(TemporalTarget, images, long_term_weights(torch.stack(masks)), strict=True)]
 
     # Minimise the content, style and temporal losses (eq. 7 and 9).
-    start = WarmStart(images[0], update=np.ones_like(new), reinitialize=new, targets=targets)
+    start = WarmStart(images[0], update=torch.ones_like(new), reinitialize=new, targets=targets)
     people = optimizer.find_people(frame)
     return optimizer.optimize(frame, previous, start, plan_published_frame, people)
 
 
-def _warp_result(frame: FrameAnalysis, result: Canvas, flow: Flow) -> tuple[Canvas, Mask]:
-    """Returns a warped result ω, and the pixels where ω shows other content, (h, w) in [0, 1]."""
-    reference = warp_reference(frame, result, flow)
-    return reference.warped, disocclusion_mask(reference.confidence)
+def _warp_result(
+    frame: DeviceFrame, result: Canvas, backward: Flow, forward: Flow
+) -> tuple[Canvas, Tensor, Tensor]:
+    """Returns a warped result ω, the mask of the pixels where ω shows other content, and c.
+
+    c is 0 where the two flows disagree, and on motion boundaries (eq. 5 and 6). Our flow is cruder
+    than the paper's, so c is also 0 where the content does not match.
+    """
+    reference = warp_reference(frame, result, backward)
+    mismatch = disocclusion_mask(reference.confidence)
+    flows = (to_tensor(flow, mismatch.device) for flow in (backward, forward))
+    return reference.warped, mismatch, non_occlusion_mask(*flows) * (1 - mismatch)

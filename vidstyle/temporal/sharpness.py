@@ -8,21 +8,22 @@ Warping weakens only the fine band. People get new strokes in every keyframe, an
 sets of strokes weakens the coarse band too.
 """
 
+from functools import reduce
 from itertools import pairwise
 
-import cv2
-import numpy as np
+import torch
+from torch import Tensor
 
-from vidstyle.ops.filters import add_change, gaussian_blur
-from vidstyle.ops.resize import pool, resize, size_of
-from vidstyle.types import AnyArray, FloatArray, Mask
+from vidstyle.ops.filters import box_filter, gaussian_blur, gaussian_filter, is_blank
+from vidstyle.ops.pixels import add_change, subtract_exactly, to_luma
+from vidstyle.ops.resize import pool, resample, size_of
 
-_BAND_PX = 3, 3
-"""Size of the binomial filter that separates the fine band, in output pixels."""
+_BAND_PX = 3
+"""Side of the binomial filter that separates the fine band, in output pixels."""
 _COARSE_SIGMA_PX = 1.15
 """Sigma of the Gaussian that separates the coarse band from shading, in pairs of output pixels."""
-_WINDOW_PX = 9, 9
-"""Size of the window over which the recorded and the current variance are averaged before they are
+_WINDOW_PX = 9
+"""Side of the window over which the recorded and the current variance are averaged before they are
 compared, in working-resolution pixels."""
 _MAX_GAIN = 2.0
 """Largest factor by which the amplitude of a band is raised. More would give halos."""
@@ -31,43 +32,41 @@ _FLAT_VARIANCES = 1.0, 0.1
 squared 8-bit grey levels. The offset keeps rounding errors in flat regions from being amplified."""
 
 
-def measure_variance(image: AnyArray, skin: Mask) -> FloatArray:
-    """Returns the local variance of the fine and coarse bands, (2, h, w) in squared grey levels.
+def measure_variance(image: Tensor, skin: Tensor) -> Tensor:
+    """Returns the local variance of the fine and coarse bands, (1, 2, h, w) in grey levels².
 
     Args:
-        image: an RGB image, (H, W, 3).
-        skin: a mask, (h, w) in [0, 1], outside which the coarse band's variance is 0.
+        image: an RGB image, (1, 3, H, W).
+        skin: a mask, (1, 1, h, w), outside which the coarse band's variance is 0.
     """
-    variance = np.zeros((2, *skin.shape), np.float32)
-    for index, band in enumerate(_extract_bands(image, bool(skin.any()))):
-        variance[index] = pool(np.square(band), size_of(skin))
-    variance[1] *= skin
-    return variance
+    bands = _extract_bands(image, not is_blank(skin))
+    fine, *coarse = (pool(band.square_(), size_of(skin)) for band in bands)
+    return torch.cat([fine, skin * coarse[0] if coarse else skin], dim=1)
 
 
-def restore_variance(image: AnyArray, target: FloatArray) -> AnyArray:
+def restore_variance(image: Tensor, target: Tensor) -> Tensor:
     """Amplifies each luma band of an image where the band's local variance is below a target.
 
     The amplitude is never reduced, and is raised by at most `_MAX_GAIN`.
 
     Args:
-        image: an RGB image, (H, W, 3). The result has this shape and dtype.
-        target: the variances to reach, (2, h, w), from `measure_variance`.
+        image: an RGB image, (1, 3, H, W). The result has this shape and dtype.
+        target: the variances to reach, (1, 2, h, w), from `measure_variance`.
     """
-    bands = _extract_bands(image, bool(target[1].any()))
-    for band, recorded, flat in zip(bands, target, _FLAT_VARIANCES, strict=False):
-        current = pool(np.square(band), size_of(recorded))
-        before, after = (cv2.blur(variance, _WINDOW_PX) + flat for variance in (recorded, current))
-        gain = np.sqrt(before / after).clip(1, _MAX_GAIN)
-        band *= resize(gain - 1, size_of(image), "bilinear")
-    return add_change(image, sum(bands[1:], bands[0]))
+    bands = _extract_bands(image, not is_blank(target[:, 1]))
+    for band, recorded, flat in zip(bands, target.chunk(2, dim=1), _FLAT_VARIANCES, strict=False):
+        current = pool(band.square(), size_of(recorded))
+        before, after = (box_filter(x, _WINDOW_PX) + flat for x in (recorded, current))
+        gain = (before / after).sqrt().clamp(1, _MAX_GAIN)
+        band.mul_(resample(gain - 1, size_of(image), "bilinear"))
+    return add_change(image, reduce(Tensor.add_, bands))
 
 
-def _extract_bands(image: AnyArray, needs_coarse: bool) -> list[AnyArray]:
-    """Returns the fine band of an RGB image's luma, and the coarse band if needed, each (H, W)."""
-    luma = cv2.cvtColor(image, cv2.COLOR_RGB2GRAY)
-    levels = [luma, cv2.GaussianBlur(luma, _BAND_PX, 0)]
+def _extract_bands(image: Tensor, needs_coarse: bool) -> list[Tensor]:
+    """Returns the fine band of an RGB image's luma, and the coarse band if needed."""
+    luma, (height, width) = to_luma(image), size_of(image)
+    levels = [luma, gaussian_filter(luma, side=_BAND_PX)]
     if needs_coarse:  # the shading is smooth enough to be found at half the size
-        half = cv2.resize(levels[1], None, fx=0.5, fy=0.5).astype(np.float32)
-        levels.append(resize(gaussian_blur(half, _COARSE_SIGMA_PX), size_of(luma), "bilinear"))
-    return [cv2.subtract(fine, coarse, dtype=cv2.CV_32F) for fine, coarse in pairwise(levels)]
+        half = resample(levels[1], (round(height / 2), round(width / 2)), "bilinear").float()
+        levels.append(resample(gaussian_blur(half, _COARSE_SIGMA_PX), (height, width), "bilinear"))
+    return [subtract_exactly(fine, coarse) for fine, coarse in pairwise(levels)]

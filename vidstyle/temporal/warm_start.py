@@ -5,21 +5,20 @@ and averaged (`blend_references`). `find_new_pixels` then masks what no referenc
 """
 
 from collections.abc import Sequence
-from typing import Any, NamedTuple
+from functools import reduce
+from typing import NamedTuple
 
-import cv2
-import numpy as np
+import torch
+from torch import Tensor
 
 from vidstyle.flow.occlusion import disocclusion_mask, select_flow, warp_confidence
-from vidstyle.ops.warp import sample
+from vidstyle.ops.convert import to_tensor
+from vidstyle.ops.replay import replayable
+from vidstyle.ops.warp import fit_camera_motion, sample
 from vidstyle.progress import timed
-from vidstyle.temporal.analysis import FrameAnalysis
+from vidstyle.temporal.analysis import DeviceFrame, FrameContent
 from vidstyle.temporal.canvas import Canvas, Map
-from vidstyle.types import AnyArray, Flow, Mask
-
-_CONFIDENCE_EXPONENT = 4
-"""Power to which the warp confidence is raised to weight a reference in the blend. A lower exponent
-causes ghosting, and a higher exponent switches between references abruptly."""
+from vidstyle.types import Flow
 
 
 class Reference(NamedTuple):
@@ -27,28 +26,31 @@ class Reference(NamedTuple):
 
     warped: Canvas
     """The stylized frame and the content that it depicts, aligned with the current frame."""
-    confidence: Mask
-    """Warp confidence, (h, w) in [0, 1]: how well the warped content matches the current frame."""
-    flow: Flow
-    """The flow that was used for the warp, (h, w, 2) in pixels, from the current frame into the
-    stylized frame."""
-    weight: float = 1.0
+    confidence: Tensor
+    """Warp confidence: how well the warped content matches the current frame."""
+    flow: Tensor
+    """The flow that was used for the warp, from the current frame into the stylized frame."""
+    weight: Tensor | float = 1.0
     """Weight of this reference in `blend_references`, relative to the other references."""
 
     @property
-    def pixel_weights(self) -> Mask:
-        """The weight of each pixel in `blend_references`, (h, w) above 0."""
-        trust: AnyArray = cv2.pow(self.confidence, _CONFIDENCE_EXPONENT)
-        return np.asarray(self.weight * (trust + 1e-9), np.float32)
+    def pixel_weights(self) -> Tensor:
+        """The weight of each pixel in `blend_references`, above 0."""
+        # A lower power of the confidence causes ghosting, and a higher power switches abruptly.
+        return self.weight * (self.confidence.square().square() + 1e-9)
+
+    def with_weight(self, weight: float) -> Reference:
+        """Returns the reference with a weight, as a tensor, so that all weights share a replay."""
+        return self._replace(weight=self.confidence.new_full((), weight))
 
 
 @timed("warping")
 def warp_reference(
-    frame: FrameAnalysis,
+    frame: DeviceFrame,
     canvas: Canvas,
     flow: Flow,
-    oversampled: AnyArray | None = None,
-    validity: Mask | None = None,
+    oversampled: Tensor | None = None,
+    validity: Tensor | None = None,
 ) -> Reference:
     """Warps a stylized frame to the current frame, and measures the warp confidence.
 
@@ -57,62 +59,79 @@ def warp_reference(
 
     Args:
         frame: the current frame.
-        flow: the flow from `frame` into `canvas`, (h, w, 2) in pixels.
-        validity: the `Keyframe.validity` mask, (h, w), if `canvas` is a keyframe. The warped
+        flow: the flow from `frame` into `canvas`, as an array.
+        validity: the `Keyframe.validity` mask if `canvas` is a keyframe. The warped
             mask multiplies the confidence.
         oversampled: see `Canvas.warp`.
     """
-    descriptors = frame.content.descriptor, canvas.descriptor
-    noise = frame.content.noise.margin
-    if frame.is_camera_static or validity is not None:
-        flow, confidence = select_flow(*descriptors, flow, frame.is_camera_static, noise)
+    is_static, device = frame.analysis.is_camera_static, canvas.maps.device
+    camera = None
+    if validity is not None and not is_static:
+        camera = to_tensor(fit_camera_motion(flow), device)
+    flows = to_tensor(flow, device), camera
+    return _warp(frame.content, canvas, *flows, is_static, oversampled, validity)
+
+
+@replayable
+def _warp(
+    content: FrameContent,
+    canvas: Canvas,
+    flow: Tensor,
+    camera: Tensor | None,
+    is_static: bool,
+    oversampled: Tensor | None,
+    validity: Tensor | None,
+) -> Reference:
+    descriptors, noise = (content.descriptor, canvas.descriptor), content.noise.margin
+    if is_static or camera is not None:
+        flow, confidence = select_flow(*descriptors, flow, camera, noise)
     else:  # over a single frame, the flow drags the background's strokes only slightly
         confidence = warp_confidence(*descriptors, flow, noise)
     # Squared, so that the faint padding of a trembling camera does not count.
-    confidence *= 1 - np.square(sample(canvas.maps[Map.PADDING], flow))
+    confidence *= 1 - sample(canvas.get(Map.PADDING), flow).square()
     if validity is not None:
         confidence *= sample(validity, flow)
     return Reference(canvas.warp(flow, oversampled), confidence, flow)
 
 
 @timed("warping")
-def blend_references(references: Sequence[Reference]) -> tuple[Canvas, Mask]:
+def blend_references(references: Sequence[Reference]) -> tuple[Canvas, Tensor]:
     """Averages warped references per pixel, by their weights and their warp confidence.
 
     The weighted mean minimises the sum of the references' temporal losses (Ruder et al. 2016,
     eq. 9).
 
     Returns:
-        The blended canvas, and the highest confidence of any reference, (h, w) in [0, 1].
+        The blended canvas, and the highest confidence of any reference.
     """
-    result = references[0].warped
-    total: Any = 0
-    for reference in references:
+    result, total = references[0].warped, references[0].pixel_weights
+    for reference in references[1:]:
         weights = reference.pixel_weights
         total = total + weights
         result = result.blend(reference.warped, weights / total)
-    return result, np.maximum.reduce([reference.confidence for reference in references])
+    return result, reduce(torch.maximum, (reference.confidence for reference in references))
 
 
-def measure_support(keyframes: Sequence[Reference], references: Sequence[Reference]) -> Mask:
+def measure_support(keyframes: Sequence[Reference], references: Sequence[Reference]) -> Tensor:
     """Returns how well the keyframes match a frame, relative to all references, and at most 1.
 
-    The result, (h, w) in [0, 1], is 0 where only the previous frame matches the current frame.
+    The result is 0 where only the previous frame matches the current frame.
 
     Args:
         references: all references of the blend, including `keyframes`.
     """
     keyframe_trust, blend_trust = (
-        sum(item.pixel_weights for item in group) / sum(item.weight for item in group)
+        reduce(torch.add, (item.pixel_weights for item in group))
+        / sum(item.weight for item in group)
         for group in (keyframes, references)
     )
-    return np.asarray(np.minimum(keyframe_trust / blend_trust, 1), np.float32)
+    return (keyframe_trust / blend_trust).clamp(max=1)
 
 
-def find_new_pixels(warped: Canvas, confidence: Mask) -> Mask:
-    """Returns a mask of the pixels that need new strokes, (h, w) in [0, 1].
+def find_new_pixels(warped: Canvas, confidence: Tensor) -> Tensor:
+    """Returns a mask of the pixels that need new strokes.
 
     These are disocclusions, where the warp confidence is low, and what `mark_changed_detail` has
     marked on the warped canvas, such as text.
     """
-    return np.maximum(disocclusion_mask(confidence), warped.maps[Map.CHANGED_DETAIL])
+    return torch.maximum(disocclusion_mask(confidence), warped.get(Map.CHANGED_DETAIL))

@@ -13,7 +13,9 @@ import numpy as np
 import torch
 
 from vidstyle.ops.convert import to_tensor
-from vidstyle.ops.filters import guided_filter, list_edges
+from vidstyle.ops.dispatch import view_array, view_tensor
+from vidstyle.ops.filters import list_edges
+from vidstyle.ops.guided import guided_filter
 from vidstyle.ops.resize import fit_size, resize, size_of
 from vidstyle.tracking.model import load_model, mixed_precision, preprocess
 from vidstyle.types import BoolMask, FloatArray, ImageUint8, Mask, Size
@@ -150,7 +152,8 @@ def matte(image: ImageUint8, mask: BoolMask) -> Mask:
     A guided filter (He et al. 2010) fits the matte to the image's edges, which recovers detail such
     as hair.
     """
-    alpha = guided_filter(mask.astype(np.float32), image, _MATTE_RADIUS_PX, _MATTE_EPSILON)
+    values, guide = view_tensor(mask.astype(np.float32)), view_tensor(image)
+    alpha = view_array(guided_filter(values, guide, _MATTE_RADIUS_PX, _MATTE_EPSILON))
     return alpha.clip(0, 1)
 
 

@@ -3,6 +3,7 @@
 import torch
 from torch import Tensor
 
+from vidstyle.ops.dispatch import primitive
 from vidstyle.ops.sinkhorn import find_best_matches
 
 _POTENTIAL_WEIGHT = 0.8
@@ -10,8 +11,6 @@ _POTENTIAL_WEIGHT = 0.8
 speckles into flat regions."""
 _CPU_BATCH_SCORES = 1 << 19
 """Number of scores that a CPU computes at once, which stay in its cache."""
-_GPU_BATCH_POINTS = 4096
-"""Points per batch on a GPU, where each call has a fixed cost. The scores take up to 67 MB."""
 _MAX_EXHAUSTIVE_SCORES = 10_000_000
 """Number of points times targets above which a CPU searches shortlists."""
 _GROUPS = 64
@@ -40,8 +39,12 @@ def assign_patches(points: Tensor, targets: Tensor, potential: Tensor, damping: 
     # In homogeneous coordinates, a score is one dot product. A point's own norm is left out.
     targets = torch.column_stack([targets, bonus - targets.square().sum(dim=1) / 2, -bonus])
     points = torch.column_stack([points, torch.ones_like(damping), damping])
-    if not points.is_cpu:
-        return find_best_matches(points, targets.T, _GPU_BATCH_POINTS)
+    return search_targets(points, targets)
+
+
+@primitive
+def search_targets(points: Tensor, targets: Tensor) -> Tensor:
+    """Returns the best target, (N,), for points in the coordinates of `assign_patches`."""
     if len(points) * len(targets) <= _MAX_EXHAUSTIVE_SCORES:
         return _search(points, targets)
     generator = torch.Generator().manual_seed(0)  # a regular stride could alias with stripes

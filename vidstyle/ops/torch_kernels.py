@@ -1,0 +1,375 @@
+"""The kernels of the primitives for tensors on a GPU; see `dispatch`.
+
+Each kernel has the name and the arguments of its primitive, which documents both. The kernels never
+read from the device, give the same bytes in every run on CUDA, and avoid what MPS lacks.
+"""
+
+import math
+from collections.abc import Sequence
+from functools import reduce
+
+import cv2
+import numpy as np
+import torch
+from torch import Tensor
+from torch.nn import functional
+
+from vidstyle.ops.replay import cache_constant, channel_values
+from vidstyle.ops.resize import size_of
+from vidstyle.ops.sinkhorn import find_best_matches
+from vidstyle.ops.texture import Texture
+from vidstyle.ops.warp import resize_flow
+from vidstyle.types import Size
+
+_MAX_SHRINK_FACTOR = 32
+"""Largest factor by which torch's antialiasing shrinks a side. CUDA's raises an error above a
+factor of 47 (pytorch/pytorch#103589)."""
+_LANCZOS_MIDPOINT_TAPS = -0.01263, 0.05976, -0.16601, 0.61888, 0.61888, -0.16601, 0.05976, -0.01263
+"""Lanczos filter with four lobes that interpolates midway between a pixel and the next pixel."""
+_SEARCH_BATCH_SCORES = 1 << 25
+"""Number of scores that the search for patches computes at once, which take 134 MB."""
+_BATCH_PIXELS = 1 << 22
+"""Number of pixels of patches that are pasted at once, which take about 300 MB."""
+_SRGB_TO_XYZ = (
+    (0.433953, 0.376219, 0.189828),
+    (0.212671, 0.715160, 0.072169),
+    (0.017758, 0.109477, 0.872765),
+)
+"""Matrix from linear sRGB to CIE XYZ, relative to the white of D65."""
+
+
+# Filters ------------------------------------------------------------------------------------------
+
+
+def gaussian_filter(image: Tensor, sigma: float = 0, side: int = 0) -> Tensor:
+    side = side or round(sigma * (6 if image.dtype == torch.uint8 else 8) + 1) | 1
+    taps = cv2.getGaussianKernel(side, sigma).ravel().tolist()
+    return _cast(_convolve(image, taps, taps), image.dtype)
+
+
+def box_filter(image: Tensor, side: int) -> Tensor:
+    # Sums of ones are exact, so a full mask stays 1.
+    return _cast(_convolve(image, side * [1], side * [1]) / side**2, image.dtype)
+
+
+def box_blur(image: Tensor, kernel_size: int) -> Tensor:
+    planes = image.contiguous()  # MPS has wrong gradients for other layouts (pytorch#175190)
+    return functional.avg_pool2d(planes, kernel_size, 1, kernel_size // 2, count_include_pad=False)
+
+
+def median_filter(image: Tensor) -> Tensor:
+    windows = functional.pad(image, 4 * [2], mode="replicate").unfold(2, 5, 1).unfold(3, 5, 1)
+    return windows.flatten(4).sort().values[..., 12]
+
+
+def pyramid_down(image: Tensor) -> Tensor:
+    return gaussian_filter(image, side=5)[..., ::2, ::2]
+
+
+def differentiate(image: Tensor, is_smoothed: bool = True) -> tuple[Tensor, Tensor]:
+    along, across = (-0.5, 0, 0.5), (0.25, 0.5, 0.25) if is_smoothed else (1,)
+    return _convolve(image, along, across), _convolve(image, across, along)
+
+
+def grow_mask(mask: Tensor, radius: int) -> Tensor:
+    return _dilate(mask.float(), radius, radius).to(mask.dtype)
+
+
+def shrink_mask(mask: Tensor, radius: int) -> Tensor:
+    return _dilate(-mask.float(), radius, radius).neg_().to(mask.dtype)
+
+
+def close_mask(mask: Tensor, diameter: int) -> Tensor:
+    disc = cv2.getStructuringElement(cv2.MORPH_ELLIPSE, (diameter | 1,) * 2)
+    widths = disc.sum(axis=1).tolist()
+    # A disc is a union of rectangles.
+    radii = [(width // 2, sum(x >= width for x in widths) // 2) for width in sorted({*widths})]
+    closed = (255 * mask).round()
+    for _ in range(2):  # a dilation, and then an erosion
+        closed = -reduce(torch.maximum, (_dilate(closed, *pair) for pair in radii))
+    return closed / 255
+
+
+def is_blank(values: Tensor) -> bool:
+    return False
+
+
+def peek_mask(mask: Tensor) -> None:
+    return None
+
+
+def measure_angles(vectors: Tensor) -> Tensor:
+    return torch.atan2(vectors[:, 1:], vectors[:, :1]) % math.tau
+
+
+def replicate_border(image: Tensor) -> Tensor:
+    # CUDA adds gradients in any order, which changes the sum of more than two terms.
+    for axis, padding in (3, (1, 1, 0, 0)), (2, (0, 0, 1, 1)):
+        if image.shape[axis] == 1:
+            image = torch.cat(3 * [image], dim=axis)
+        else:
+            image = functional.pad(image, padding, mode="replicate")
+    return image
+
+
+def to_convolution_layout(values: Tensor) -> Tensor:
+    return values.contiguous()  # on MPS, channels-last breaks some kernels
+
+
+def _convolve(image: Tensor, row_taps: Sequence[float], column_taps: Sequence[float]) -> Tensor:
+    """Correlates each channel with a separable filter, and returns float32."""
+    planes = image.float().contiguous().view(1, -1, *size_of(image))
+    count = planes.shape[1]
+    # With several groups, torch's own kernel runs, which unlike cuDNN never rounds to TF32.
+    groups = max(count, 2)
+    planes = planes.expand(1, groups, -1, -1)
+    for axis, taps in (3, row_taps), (2, column_taps):
+        if len(taps) > 1:
+            indices, weights = _plan_filter(planes.shape[axis], tuple(taps), groups, image.device)
+            weights = weights.view(groups, 1, *((1, -1) if axis == 3 else (-1, 1)))
+            planes = functional.conv2d(planes.index_select(axis, indices), weights, groups=groups)
+    return planes[:, :count].view(image.shape)
+
+
+@cache_constant
+def _plan_filter(
+    length: int, taps: tuple[float, ...], groups: int, device: torch.device
+) -> tuple[Tensor, Tensor]:
+    """Returns the indices that reflect an axis at its ends, and the taps for each group."""
+    indices = np.pad(np.arange(length), ((len(taps) - 1) // 2, len(taps) // 2), "reflect")
+    weights = np.array(groups * [taps], np.float32)
+    return torch.from_numpy(indices).to(device), torch.from_numpy(weights).to(device)
+
+
+def _dilate(values: Tensor, x_radius: int, y_radius: int) -> Tensor:
+    rows = functional.max_pool2d(values, (1, 2 * x_radius + 1), 1, (0, x_radius))
+    return functional.max_pool2d(rows, (2 * y_radius + 1, 1), 1, (y_radius, 0))
+
+
+def _cast(values: Tensor, dtype: torch.dtype) -> Tensor:
+    """Converts float32 values to a dtype. For uint8, they are rounded, and saturate."""
+    return values.round().clamp_(0, 255).byte() if dtype == torch.uint8 else values
+
+
+# Resizing and warping -----------------------------------------------------------------------------
+
+
+def resample(image: Tensor, size: Size, mode: str = "bicubic") -> Tensor:
+    if size_of(image) == size:
+        return image
+    values = image.float().contiguous()
+    if mode == "area" or (mode == "bicubic" and math.prod(size) < math.prod(size_of(image))):
+        (rows, extra_rows), (columns, extra_columns) = map(
+            divmod, size_of(image), size, strict=True
+        )
+        if extra_rows or extra_columns:
+            return _cast(_resize_by_taps(values, size, "area"), image.dtype)
+        return _cast(functional.avg_pool2d(values, (rows, columns)), image.dtype)
+    mode = "nearest-exact" if mode == "nearest" else mode
+    return _cast(functional.interpolate(values, size, mode=mode), image.dtype)
+
+
+def interpolate(image: Tensor, size: Size, mode: str) -> Tensor:
+    if mode == "nearest":
+        return functional.interpolate(image, size, mode="nearest-exact")
+    factor = max(old / new for old, new in zip(size_of(image), size, strict=True))
+    # MPS lacks the gradient of antialiasing, and a single column gets wrong values.
+    if factor > _MAX_SHRINK_FACTOR or image.requires_grad or size[1] == 1:
+        return _resize_by_taps(image, size, mode)
+    return functional.interpolate(image, size, mode=mode, antialias=factor > 1 or mode == "bicubic")
+
+
+def _resize_by_taps(image: Tensor, size: Size, mode: str) -> Tensor:
+    """Resizes an image with antialiasing by any factor, as weighted sums of rows and columns."""
+    for axis, length in enumerate(size, 2):
+        indices, weights = _plan_resize(image.shape[axis], length, mode, image.device)
+        windows = image[:, :, indices] if axis == 2 else image[..., indices]
+        weighted = windows * (weights[..., None] if axis == 2 else weights)
+        image = weighted.sum(dim=axis + 1).to(image.dtype)
+    return image
+
+
+@cache_constant
+def _plan_resize(old: int, new: int, mode: str, device: torch.device) -> tuple[Tensor, Tensor]:
+    """Returns the indices and the weights, each (new, K), of each new pixel's sources."""
+    factor = old / new
+    width = factor if mode == "area" else max(factor, 1)
+    radius = width * {"area": 0.5, "bilinear": 1, "bicubic": 2}[mode]
+    centers = factor * (np.arange(new)[:, None] + 0.5)
+    indices = np.floor(centers - radius).astype(int) + np.arange(math.ceil(2 * radius) + 1)
+    x = np.abs(indices + 0.5 - centers) / width
+    if mode == "area":
+        weights = (width * (0.5 - x) + 0.5).clip(0, 1)
+    elif mode == "bilinear":
+        weights = (1 - x).clip(0)
+    else:  # Keys 1981, with a = −0.5
+        weights = np.where(x < 1, (1.5 * x - 2.5) * x * x + 1, (1 - x) * (2 - x).clip(0) ** 2 / 2)
+    weights *= (indices >= 0) & (indices < old)
+    weights = (weights / weights.sum(axis=1, keepdims=True)).astype(np.float32)
+    indices = indices.clip(0, old - 1)
+    return torch.from_numpy(indices).to(device), torch.from_numpy(weights).to(device)
+
+
+def oversample(image: Tensor) -> Tensor:
+    return image
+
+
+def warp_oversampled(oversampled: Tensor, flow: Tensor) -> Tensor:
+    return sample(oversampled, resize_flow(flow, size_of(oversampled)), "bicubic")
+
+
+def sample(
+    values: Tensor, flow: Tensor, mode: str = "bilinear", fill: float | None = None
+) -> Tensor:
+    source, positions = values.float(), _find_positions(flow)
+    if mode == "lanczos":  # at twice the size, bicubic interpolation loses hardly any detail
+        source, positions, mode = _insert_midpoints(source), 2 * positions, "bicubic"
+    if fill is None:
+        warped = _sample_at(source, positions.movedim(1, 3), mode, "border")
+    else:
+        warped = fill + _sample_at(source - fill, positions.movedim(1, 3), mode, "zeros")
+    # The grid's coordinates are rounded, so a resting pixel would drift.
+    is_moved = (flow != 0).any(dim=1, keepdim=True)
+    return torch.where(is_moved, _cast(warped, values.dtype), values)
+
+
+def out_of_view_mask(flow: Tensor, tolerance: float = 0.5) -> Tensor:
+    positions = _find_positions(flow)
+    sides = channel_values(size_of(flow)[::-1], flow.device)
+    return ((positions < -tolerance) | (positions > sides - 1 + tolerance)).any(dim=1, keepdim=True)
+
+
+def _find_positions(flow: Tensor) -> Tensor:
+    """Returns the (x, y) at which each vector of a flow ends, (1, 2, H, W) in pixels."""
+    rows, columns = (torch.arange(side, device=flow.device) for side in size_of(flow))
+    return torch.cat([flow[:, :1] + columns, flow[:, 1:] + rows[:, None]], dim=1)
+
+
+def _sample_at(image: Tensor, positions: Tensor, mode: str, border: str) -> Tensor:
+    """Samples an image at positions, (1, h, w, 2) as (x, y) in pixels."""
+    sides = channel_values(size_of(image)[::-1], image.device).flatten()
+    return functional.grid_sample(image, (2 * positions + 1) / sides - 1, mode, border, False)
+
+
+def _insert_midpoints(image: Tensor) -> Tensor:
+    """Inserts an interpolated row and column between all rows and columns of an image."""
+    between = _convolve(image, _LANCZOS_MIDPOINT_TAPS, [1])
+    image = torch.stack([image, between], dim=4).flatten(3)
+    between = _convolve(image, [1], _LANCZOS_MIDPOINT_TAPS)
+    return torch.stack([image, between], dim=3).flatten(2, 3)[..., :-1, :-1]
+
+
+# Pixels -------------------------------------------------------------------------------------------
+
+
+def to_unit_range(pixels: Tensor) -> Tensor:
+    return (pixels.float().contiguous() / 255).clamp_(0, 1)
+
+
+def to_pixels(image: Tensor, dtype: torch.dtype, scale: float = 255) -> Tensor:
+    return _cast(image.float() * scale, dtype)
+
+
+def to_luma(image: Tensor) -> Tensor:
+    return _cast(_mix_channels(image, (0.299, 0.587, 0.114)), image.dtype)
+
+
+def to_luminance(pixels: Tensor) -> Tensor:
+    return _cast(pixels.float().mean(dim=1, keepdim=True), pixels.dtype)
+
+
+def convert_colors(image: Tensor, space: str) -> Tensor:
+    if space == "lab":
+        linear = torch.where(image > 0.04045, ((image + 0.055) / 1.055) ** 2.4, image / 12.92)
+        xyz = torch.cat([_mix_channels(linear, row) for row in _SRGB_TO_XYZ], dim=1)
+        x, y, z = torch.where(xyz > 0.008856, xyz ** (1 / 3), 7.787 * xyz + 16 / 116).chunk(3, 1)
+        return torch.cat([116 * y - 16, 500 * (x - y), 200 * (y - z)], dim=1)
+    red, green, blue = image.chunk(3, dim=1)
+    darkest, value = image.aminmax(dim=1, keepdim=True)
+    chroma = value - darkest
+    hue = torch.where(value == green, blue - red + 2 * chroma, red - green + 4 * chroma)
+    hue = 60 * torch.where(value == red, green - blue, hue) / (chroma + 1e-7) % 360
+    return torch.cat([hue, chroma / (value + 1e-7), value], dim=1)
+
+
+def join_channel(colors: Tensor, plane: Tensor) -> Tensor:
+    return torch.cat([colors, plane], dim=1)
+
+
+def take_colors(pixels: Tensor) -> Tensor:
+    return pixels[:, :3]
+
+
+def take_fourth_channel(pixels: Tensor) -> Tensor:
+    return pixels[:, 3:]
+
+
+def add_weighted(
+    first: Tensor,
+    weight: float,
+    second: Tensor,
+    second_weight: float,
+    offset: float = 0,
+    as_float: bool = False,
+) -> Tensor:
+    total = torch.add(weight * first.float(), second, alpha=second_weight).add_(offset)
+    return total if as_float else _cast(total, first.dtype)
+
+
+def subtract_exactly(first: Tensor, second: Tensor) -> Tensor:
+    return first.float() - second
+
+
+def add_change(pixels: Tensor, change: Tensor) -> Tensor:
+    return _cast(pixels + resample(change, size_of(pixels), "bilinear"), pixels.dtype)
+
+
+def blend_images(start: Tensor, end: Tensor, alpha: Tensor) -> Tensor:
+    alpha = resample(alpha, size_of(start), "bilinear")
+    return _cast(torch.lerp(start.float(), end.float(), alpha), start.dtype)
+
+
+def _mix_channels(image: Tensor, weights: tuple[float, ...]) -> Tensor:
+    return (image * channel_values(weights, image.device)).sum(dim=1, keepdim=True)
+
+
+# Patches ------------------------------------------------------------------------------------------
+
+
+def row_argmax(scores: Tensor) -> Tensor:
+    return scores.argmax(dim=1)
+
+
+def search_targets(points: Tensor, targets: Tensor) -> Tensor:
+    return find_best_matches(points, targets.T, _SEARCH_BATCH_SCORES // len(targets))
+
+
+def create_texture(image: Tensor) -> Texture:
+    return Texture(image)
+
+
+def sample_texture(positions: Tensor, texture: Texture) -> Tensor:
+    samples = _sample_at(texture.pixels, positions[None], "bilinear", "reflection")
+    return samples[0].movedim(0, 2).flatten(1)
+
+
+def add_patches(
+    patches: Tensor, window: Tensor, corners: Tensor, offsets: Tensor, length: int
+) -> Tensor:
+    channels, count = len(window) // len(offsets), _BATCH_PIXELS // len(offsets)
+    image = patches.new_zeros(length, channels)
+    for top in range(0, len(patches), count):
+        pixels = (corners[top : top + count] + offsets).flatten()
+        values = (patches[top : top + count] * window).view(-1, channels)
+        image.index_put_((pixels,), values, accumulate=True)  # unlike `scatter_add`, in order
+    return image.T.contiguous()
+
+
+def draw_indices(weights: Tensor, uniform: Tensor) -> Tensor:
+    # CUDA's cumulative sums of floats vary between runs.
+    cumulative = (weights / weights.sum().clamp_min(1e-20) * 2**38).long().cumsum(dim=0)
+    return torch.searchsorted(cumulative, (uniform * 2**24).long() * cumulative[-1] // 2**24)
+
+
+def list_needed(mask: Tensor) -> Tensor:
+    return torch.arange(len(mask), device=mask.device)
