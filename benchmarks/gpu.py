@@ -69,7 +69,7 @@ class Bench:
         path, options = self.directory / name, {"crf": "16", "preset": "veryfast"}
         with av.open(str(self.arguments.clip)) as source, av.open(str(path), "w") as target:
             stream = target.add_stream("libx264", 25, options, width=width, height=height)
-            stream.pix_fmt, stream.thread_type = pix_fmt, "AUTO"
+            stream.codec_context.pix_fmt, stream.codec_context.thread_type = pix_fmt, "AUTO"
             for index, frame in enumerate(islice(source.decode(video=0), count)):
                 frame = frame.reformat(width, height, pix_fmt, interpolation="BICUBIC")
                 frame.pts, frame.time_base = index, 1 / stream.codec_context.framerate
@@ -163,8 +163,8 @@ def list_checks(bench: Bench) -> dict[str, Callable[[], object]]:
 
     def paint() -> object:
         frame = next(read_frames(short))
-        Image.fromarray(frame // 64 * 85).save(bench.directory / "frame_0000000.png")
-        return run("painting.mp4", short, STYLE, end, "--keyframes", "frame_0000000.png")
+        Image.fromarray(frame // 64 * 85).save(bench.directory / "frame_000000.png")
+        return run("painting.mp4", short, STYLE, end, "--keyframes", "frame_000000.png")
 
     def mask() -> object:
         Image.linear_gradient("L").resize((192, 108)).save(bench.directory / "mask.png")
