@@ -1,6 +1,20 @@
-"""Reads consecutive ranges of frames with one decoder."""
+"""Reads consecutive ranges of frames with one decoder, and ahead of their use."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator, Iterator
+from contextlib import closing
+from itertools import repeat
+
+from vidstyle.concurrency import parallel_map, thread_count
+
+
+def read_ahead[Item](items: Iterator[Item]) -> Generator[Item]:
+    """Yields items other than None, which a thread reads a few items ahead."""
+    read = parallel_map(
+        lambda _: next(items, None), repeat(None), thread_count() // 2 or 1, threads=1
+    )
+    with closing(read):
+        while (item := next(read)) is not None:
+            yield item
 
 
 class FrameCursor[Item]:
@@ -26,3 +40,7 @@ class FrameCursor[Item]:
             frame = next(self._frames)
             self._next_index = index + 1
             yield frame
+
+    def close(self) -> None:
+        """Drops the decoder, which ends its threads."""
+        self._frames, self._next_index = iter(()), -1

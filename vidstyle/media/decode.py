@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from fractions import Fraction
 from functools import lru_cache
-from itertools import chain, groupby, islice
+from itertools import chain, groupby, islice, starmap
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -21,7 +21,7 @@ from av.stream import Disposition, Stream
 from av.video.frame import VideoFrame
 from av.video.stream import VideoStream
 
-from vidstyle.concurrency import thread_count
+from vidstyle.concurrency import parallel_map, thread_count
 from vidstyle.errors import MediaError
 from vidstyle.media.color_spaces import (
     HLG,
@@ -31,6 +31,7 @@ from vidstyle.media.color_spaces import (
     has_alpha,
     to_rgb,
 )
+from vidstyle.media.cursor import read_ahead
 from vidstyle.media.diagnostics import capture_ffmpeg_log
 from vidstyle.media.image_headers import check_file_size
 from vidstyle.media.timeline import exact_rate, snap_to_frame_rate
@@ -117,7 +118,7 @@ class VideoDecoder:
             )
         self.times = snap_to_frame_rate(self._timestamps, self.rate)
 
-    def read(self, numbers: Sequence[int]) -> Iterator[ImageArray]:
+    def read(self, numbers: Sequence[int], threads: int = 0) -> Iterator[ImageArray]:
         """Yields the frames with these ascending, zero-based numbers as (H, W, 3 or 4) RGB.
 
         The colours are as `color_tags` describes them, and not yet converted to sRGB.
@@ -126,9 +127,24 @@ class VideoDecoder:
         first replacement logs a warning. Frames are uint16 if the video has more than 8 bits per
         channel, and otherwise uint8.
 
+        Args:
+            threads: the number of threads that convert frames to RGB, while another decodes ahead.
+                With 0, all work is done on demand.
+
         Raises:
             MediaError: no frame can be decoded.
         """
+        frames = self._select(numbers)
+        if not threads:
+            return starmap(self._to_image, frames)
+        # Two threads must not convert a repeated frame at once.
+        runs = read_ahead([*run] for _, run in groupby(frames, id))
+        return chain.from_iterable(
+            parallel_map(lambda run: [self._to_image(*run[0])] * len(run), runs, threads=threads)
+        )
+
+    def _select(self, numbers: Sequence[int]) -> Iterator[_DecodedFrame]:
+        """Yields the decoded frame for each number, or the frame that replaces a corrupt one."""
         frames = self._decode_from(numbers[0])
         current = next(frames, None)
         if current is None:
@@ -148,7 +164,7 @@ class VideoDecoder:
                     self._path,
                     float(time),
                 )
-            yield self._to_image(*current)
+            yield current
 
     def _to_image(self, frame: VideoFrame, sample_aspect_ratio: Fraction) -> ImageArray:
         """Returns a frame in RGB, shaped as in a player: cropped, upright, with square pixels."""

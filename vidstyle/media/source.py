@@ -3,10 +3,11 @@
 import hashlib
 import logging
 from bisect import bisect_left, bisect_right
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from copy import copy
 from dataclasses import replace
 from fractions import Fraction
+from functools import partial
 from itertools import count
 from pathlib import Path
 from typing import NamedTuple
@@ -15,13 +16,14 @@ import cv2
 import numpy as np
 from PIL import ImageSequence
 
-from vidstyle.concurrency import parallel_map
+from vidstyle.concurrency import parallel_map, thread_count
 from vidstyle.config.sections import SourceSettings
 from vidstyle.config.settings import Settings
 from vidstyle.config.values import ShotEntry
 from vidstyle.errors import MediaError, UsageError
 from vidstyle.limits import describe_excess
 from vidstyle.media.color_spaces import needs_conversion, to_srgb
+from vidstyle.media.cursor import read_ahead
 from vidstyle.media.decode import VideoDecoder, index_video, probe_video
 from vidstyle.media.exr import has_square_pixels, is_exr
 from vidstyle.media.image_headers import READABLE_SUFFIXES, open_image
@@ -157,8 +159,9 @@ class Source:
     """Number of frames that the whole input has before the end of the selected range."""
     input_files: list[Path]
     """The file that holds each frame of the whole input."""
-    decode: Callable[[list[int]], Iterator[ImageArray]]
-    """Yields the frames with these ascending numbers, (H, W, 3 or 4), before any conversion."""
+    decode: Callable[..., Iterator[ImageArray]]
+    """Yields the frames with these ascending numbers, (H, W, 3 or 4), before any conversion.
+    A video also takes the `threads` of `VideoDecoder.read`."""
 
     def __init__(self, path: Path, kind: MediaKind, settings: SourceSettings) -> None:
         self._reader = reader = _open_reader(path, kind, settings)
@@ -234,15 +237,26 @@ class Source:
             else:
                 yield frame, other.to_frame(index, other._fit(image))
 
+    def frames_ahead(self, first: int = 0) -> Generator[Frame]:
+        """Yields what `frames` yields, decoded and converted a few frames ahead on threads."""
+        images, threads = self._decode_ahead(first), _count_converters()
+        convert = partial(parallel_map, threads=threads) if threads else map
+        return read_ahead(convert(self._convert_decoded, images))
+
     def digested_frames(self) -> Iterator[tuple[Frame, bytes]]:
         """Yields each selected frame, with the `digest` of its decoded pixels."""
+        images = self._decode_ahead(0)
+        return parallel_map(
+            lambda item: (self._convert_decoded(item), self.digest(item[1])), images
+        )
 
-        def convert(item: tuple[int, ImageArray]) -> tuple[Frame, bytes]:
-            index, image = item
-            frame = self.to_frame(index, self._fit(fill_transparent_pixels(image)))
-            return frame, self.digest(image)
+    def _decode_ahead(self, first: int) -> Iterator[tuple[int, ImageArray]]:
+        """Yields the index and the result of `decode` for each frame from index `first` onwards."""
+        threads = [_count_converters()] if isinstance(self._reader, VideoDecoder) else []
+        return enumerate(self.decode(self.numbers[first:], *threads), first)
 
-        return parallel_map(convert, enumerate(self.decode(self.numbers)))
+    def _convert_decoded(self, item: tuple[int, ImageArray]) -> Frame:
+        return self.to_frame(item[0], self._fit(fill_transparent_pixels(item[1])))
 
     def digest(self, image: ImageArray) -> bytes:
         """Returns a digest of a result of `decode`, and of all that converts it but this size.
@@ -355,6 +369,11 @@ class Source:
             self.info, width=width, height=height, bytes_per_channel=byte_count
         )
         return converted
+
+
+def _count_converters() -> int:
+    """Returns the threads for each conversion of decoded frames. Two cores have none to spare."""
+    return (thread_count() - 1) // 2
 
 
 def _open_reader(

@@ -95,7 +95,7 @@ def scan_shots(
         return ScannedShot(result, digest.hexdigest()[:16], make_key(areas) if any(areas) else "")
 
     # Cuts depend on the frames before them, so a missing scan needs the video from its start.
-    shots = split_shots(read_frames())
+    shots = split_shots(read_frames(), runs_ahead=True)
     key = make_scan_key(job, source, settings)
     start = 0
     while start < info.frames:

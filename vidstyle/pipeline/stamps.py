@@ -46,8 +46,8 @@ class InputStamps:
         """Makes a source and its later copies check a frame's file after decoding the frame."""
         decode, files = source.decode, source.input_files
 
-        def decode_and_check(numbers: list[int]) -> Iterator[ImageArray]:
-            for number, image in zip(numbers, decode(numbers), strict=False):
+        def decode_and_check(numbers: list[int], *options: int) -> Iterator[ImageArray]:
+            for number, image in zip(numbers, decode(numbers, *options), strict=False):
                 self.check(files[number])
                 yield image
 

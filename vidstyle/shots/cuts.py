@@ -16,6 +16,7 @@ from statistics import fmean
 import cv2
 import numpy as np
 
+from vidstyle.concurrency import parallel_map
 from vidstyle.ops.filters import gaussian_blur, high_pass
 from vidstyle.ops.resize import resize
 from vidstyle.shots.black import is_black
@@ -73,7 +74,7 @@ class _FrameGroup:
     group."""
 
 
-def split_shots(frames: Iterable[Frame]) -> Iterator[Shot]:
+def split_shots(frames: Iterable[Frame], runs_ahead: bool = False) -> Iterator[Shot]:
     """Splits a video into shots, at cuts and where a letterbox comes or goes.
 
     A change of `Frame.section`, which marks the cuts that the user gave, starts a shot too.
@@ -82,21 +83,24 @@ def split_shots(frames: Iterable[Frame]) -> Iterator[Shot]:
 
     Frames are read lazily, with a lookahead of up to 16 frames, or 40 where a letterbox begins.
     Advancing to the next shot discards the unread frames of the current shot.
+
+    Args:
+        runs_ahead: whether a pool measures the frames, which adds a frame of lookahead per thread.
     """
-    shots = groupby(_assign_shot_indices(frames), key=lambda pair: (pair[0], pair[1].section))
+    groups = _group_duplicates((parallel_map if runs_ahead else map)(_measure_frame, frames))
+    shots = groupby(_assign_shot_indices(groups), key=lambda pair: (pair[0], pair[1].section))
     for index, (_, members) in enumerate(shots):
         shot = (frame for _, frame in members)
         first = next(shot)
         yield Shot(index, first.index, chain([first], shot))
 
 
-def _assign_shot_indices(frames: Iterable[Frame]) -> Iterator[tuple[int, Frame]]:
+def _assign_shot_indices(groups: Iterator[_FrameGroup]) -> Iterator[tuple[int, Frame]]:
     """Yields every frame, with its letterbox, and the number of cuts detected before it."""
     shot_index = 0
     previous = None
     area = None  # the region inside the shot's letterbox, if the shot has one
     has_moving_letterbox = False
-    groups = _group_duplicates(frames)
     ahead = [*islice(groups, 1)]
 
     def read_window(group: _FrameGroup) -> list[LineGreyLevels]:
@@ -149,25 +153,26 @@ def _is_cut(previous: _FrameGroup, group: _FrameGroup, following: _FrameGroup | 
     return fmean(around or [1]) > _MIN_CORRELATION_RATIO * group.correlation
 
 
-def _group_duplicates(frames: Iterable[Frame]) -> Iterator[_FrameGroup]:
+def _measure_frame(frame: Frame) -> _FrameGroup:
+    """Returns a group of one frame, with all that does not depend on other frames."""
+    return _FrameGroup([frame], _thumbnail(frame.rgb), measure_lines(frame.rgb), None)
+
+
+def _group_duplicates(singles: Iterator[_FrameGroup]) -> Iterator[_FrameGroup]:
     """Groups each frame with the duplicate or blank frames after it, up to `MAX_DUPLICATES`."""
-    group = None
-    for frame in frames:
-        thumbnail = _thumbnail(frame.rgb)
-        if group is None:
-            group = _FrameGroup([frame], thumbnail, measure_lines(frame.rgb), None)
-            continue
-        if _is_blank(thumbnail):
-            thumbnail = group.thumbnail  # compare across blank frames
+    group = next(singles, None)
+    if group is None:
+        return
+    for single in singles:
+        thumbnail = group.thumbnail if _is_blank(single.thumbnail) else single.thumbnail
         is_duplicate = np.abs(thumbnail - group.thumbnail).mean() <= _MAX_DUPLICATE_DIFFERENCE
         if is_duplicate and len(group.frames) <= MAX_DUPLICATES:
-            group.frames.append(frame)
+            group.frames += single.frames
             continue
         yield group
         correlation = 1.0 if is_duplicate else _correlation(group.thumbnail, thumbnail)
-        group = _FrameGroup([frame], thumbnail, measure_lines(frame.rgb), correlation)
-    if group is not None:
-        yield group
+        group = replace(single, thumbnail=thumbnail, correlation=correlation)
+    yield group
 
 
 def _thumbnail(image: ImageUint8) -> FloatArray:

@@ -11,7 +11,7 @@ counts only if it is deep, so ordinary footage has a gain of exactly 1.
 """
 
 from collections.abc import Iterable, Iterator
-from itertools import pairwise
+from itertools import chain, pairwise
 from typing import Any
 
 import cv2
@@ -19,6 +19,7 @@ import numpy as np
 import numpy.typing as npt
 from numpy.lib.stride_tricks import sliding_window_view
 
+from vidstyle.concurrency import parallel_map
 from vidstyle.flow.estimators import DIS_MIN_SIDE_PX
 from vidstyle.ops.filters import gaussian_blur, max_channel
 from vidstyle.ops.resize import resize, shrink
@@ -105,7 +106,8 @@ def measure_frames(frames: Iterable[Frame]) -> FrameStatistics:
     """Measures the brightness and contrast of each frame of a shot, between the letterbox bars.
 
     Args:
-        frames: one or more consecutive frames without a cut. Two are in memory at a time.
+        frames: one or more consecutive frames without a cut. One per thread of a pool, and two
+            more, are in memory at a time.
 
     Returns:
         A structured array, (T,), from which `estimate_illumination_gain` finds fades, lamps and
@@ -172,23 +174,38 @@ def measure_contrast(image: np.ndarray) -> float:
 
 def _measure_each_frame(frames: Iterable[Frame]) -> Iterator[tuple[Any, ...]]:
     """Yields the record of `FrameStatistics` for each frame."""
-    previous = None
-    for frame in frames:
-        image = frame.rgb[frame.active_area]
-        thumbnail = _make_thumbnail(image)
-        if previous is None:
-            earlier, mean = thumbnail, _measure_mean(thumbnail)
-        elif frame.active_area != previous.active_area:  # a fade-in has revealed the letterbox
-            earlier = _make_thumbnail(previous.rgb[frame.active_area])
+    mean = None
+    images = parallel_map(_measure_image, pairwise(chain([None], frames)))
+    pairs = pairwise(chain([None], images))
+    for steps, own_mean, earlier_mean, levels in parallel_map(_compare_thumbnails, pairs):
         # Only frames with the same letterbox are compared, so that the mean does not jump.
-        mean = mean * _measure_mean(thumbnail) / _measure_mean(earlier)
-        steps = (0, 0) if previous is None else _measure_step(thumbnail, earlier)
-        contrast, background = measure_contrast(thumbnail), np.median(thumbnail)
-        deviation = np.abs(thumbnail - np.median(thumbnail, axis=(0, 1))).mean()
-        highlight = measure_highlight(image)
-        is_black = is_black_highlight(highlight)
-        yield *steps, mean, contrast, background, deviation, highlight, is_black
-        previous, earlier = frame, thumbnail
+        mean = (own_mean if mean is None else mean) * own_mean / earlier_mean
+        yield *steps, mean, *levels
+
+
+def _measure_image(frames: tuple[Any, ...]) -> tuple[FloatArray, FloatArray | None, float]:
+    """Measures the second of two consecutive frames. The first is None at the start of a shot.
+
+    Returns:
+        The thumbnail, the first frame's thumbnail if the letterbox has changed, and the highlight.
+    """
+    previous, frame = frames
+    image, earlier = frame.rgb[frame.active_area], None
+    if previous and frame.active_area != previous.active_area:  # a fade-in reveals the letterbox
+        earlier = _make_thumbnail(previous.rgb[frame.active_area])
+    return _make_thumbnail(image), earlier, measure_highlight(image)
+
+
+def _compare_thumbnails(pair: tuple[Any, ...]) -> tuple[Any, ...]:
+    """Returns the steps, both means and the grey levels for two results of `_measure_image`."""
+    previous, (thumbnail, earlier, highlight) = pair
+    if earlier is None:
+        earlier = previous[0] if previous else thumbnail
+    steps = _measure_step(thumbnail, earlier) if previous else (0, 0)
+    contrast, background = measure_contrast(thumbnail), np.median(thumbnail)
+    deviation = np.abs(thumbnail - np.median(thumbnail, axis=(0, 1))).mean()
+    levels = contrast, background, deviation, highlight, is_black_highlight(highlight)
+    return steps, _measure_mean(thumbnail), _measure_mean(earlier), levels
 
 
 def _make_thumbnail(image: ImageUint8) -> FloatArray:

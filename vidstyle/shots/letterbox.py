@@ -55,16 +55,17 @@ def measure_lines(image: ImageUint8) -> LineGreyLevels:
     letters fill most of a line.
     """
 
-    def measure(lines: ImageUint8) -> ImageUint8:
-        samples = lines[:, :: max(lines.shape[1] // _LINE_SAMPLES, 1)]
-        ordered = np.sort(max_channel(samples), kind="stable")
+    def measure(samples: ImageUint8) -> ImageUint8:
+        ordered = np.sort(samples, kind="stable")
         last = ordered.shape[1] - 1
         grey_levels = ordered.T[[last // 2, 3 * last // 4, last]]
-        strip = np.ones((1, int(_MIN_ACTIVE_FRACTION * len(lines)) | 1))
+        strip = np.ones((1, int(_MIN_ACTIVE_FRACTION * len(samples)) | 1))
         grey_levels[:1] = cv2.morphologyEx(grey_levels[:1], cv2.MORPH_OPEN, strip)
         return grey_levels
 
-    return measure(image), measure(image.swapaxes(0, 1))
+    row_step, column_step = (max(side // _LINE_SAMPLES, 1) for side in image.shape[:2])
+    rows = image.take(np.arange(0, image.shape[1], column_step), axis=1)  # faster than a view
+    return measure(max_channel(rows)), measure(max_channel(image[::row_step]).T)
 
 
 def find_active_area(lines: LineGreyLevels) -> Region | None:
