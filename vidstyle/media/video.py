@@ -7,6 +7,7 @@ so a chunk starts with an intra-coded frame and refers to no other chunk.
 import ctypes
 import io
 import logging
+import math
 import os
 import sys
 from collections.abc import Iterable, Iterator, Sequence
@@ -22,6 +23,7 @@ from av.codec.context import Flags
 from av.container import OutputContainer
 from av.video.stream import VideoStream
 
+from vidstyle.concurrency import parallel_map, thread_count
 from vidstyle.config.sections import EncodeSettings
 from vidstyle.errors import MediaError
 from vidstyle.media.color_spaces import BT709, from_rgb, has_alpha
@@ -288,19 +290,21 @@ def _to_video_frames(
     frames: Iterable[Frame], context: Any, info: MediaInfo
 ) -> Iterator[av.VideoFrame]:
     """Converts frames to the size and pixel format of an encoder's context, timed from 0."""
-    clock = _clock(info)
-    start = None
-    for frame in frames:
-        start = frame.time if start is None else start
-        image: Any = stack_alpha(frame)
-        if not has_alpha(context.format):
-            image = flatten_alpha(image)
-        if info.size != (context.height, context.width):  # repeat the last row or column
-            padding = (0, context.height - info.height), (0, context.width - info.width), (0, 0)
+    clock, pixel_format = _clock(info), context.format
+    padding = (0, context.height - info.height), (0, context.width - info.width), (0, 0)
+    is_padded, keeps_alpha = info.size != (context.height, context.width), has_alpha(pixel_format)
+
+    def convert(frame: Frame) -> tuple[Fraction, av.VideoFrame]:
+        image: Any = stack_alpha(frame) if keeps_alpha else flatten_alpha(stack_alpha(frame))
+        if is_padded:  # repeat the last row or column
             image = np.pad(image, padding, "edge")
-        video_frame = from_rgb(image, context.format.name)
+        return frame.time, from_rgb(image, pixel_format.name)
+
+    start = None
+    for time, video_frame in parallel_map(convert, frames, threads=math.ceil(thread_count() / 3)):
+        start = time if start is None else start
         video_frame.time_base = clock
-        video_frame.pts = round((frame.time - start) / clock)
+        video_frame.pts = round((time - start) / clock)
         video_frame.duration = round(1 / info.rate / clock)  # matters for the chunk's last frame
         yield video_frame
 

@@ -16,6 +16,7 @@ from secrets import token_hex
 
 from tqdm import tqdm
 
+from vidstyle.concurrency import count_cores
 from vidstyle.media.encode import final_path, join_chunks, output_kind
 from vidstyle.media.images import atomic_write
 from vidstyle.media.sequences import name_output_frames, written_paths
@@ -43,8 +44,18 @@ from vidstyle.progress import timed
 logger = logging.getLogger(__name__)
 
 MAX_BACKLOG_FRAMES = 32
-"""Number of frames that may be stylized while a chunk is being encoded. After that many frames,
-stylization waits for the encoder, which bounds the temporary disk space."""
+"""Number of frames of a chunk that may be stylized while all encoders are busy with earlier chunks.
+After that many frames, stylization waits, which bounds the temporary disk space."""
+CORES_PER_ENCODER = 6
+"""Number of cores for each chunk that is encoded while its frames are stylized. With fewer cores,
+stylization needs them all, so that an open encoder would only add to its peak memory."""
+_MAX_ENCODERS = 3
+"""Most chunks that are encoded at once. x264 takes about 0.4 GB for each chunk of 1080p."""
+
+
+def count_encoders() -> int:
+    """Returns how many chunks are encoded at once. One encoder cannot keep up with a fast GPU."""
+    return min(max(count_cores() // CORES_PER_ENCODER, 1), _MAX_ENCODERS)
 
 
 def is_output_partly_moved(job: Job) -> bool:
@@ -182,7 +193,7 @@ class ChunkStore:
         pixel_bytes = 3 * min(info.bytes_per_channel, render.bit_depth // 8)
         saved_count = frame_count
         if not (self._keep_frames or self._kind == "image"):
-            saved_count = min(frame_count, CHUNK_FRAMES + MAX_BACKLOG_FRAMES)
+            saved_count = min(frame_count, count_encoders() * CHUNK_FRAMES + MAX_BACKLOG_FRAMES)
         height, width = render.size
         required_bytes: float = pixel_bytes * height * width * saved_count
         if self._kind == "video":
@@ -200,9 +211,10 @@ class ChunkStore:
                 tqdm.format_sizeof(free_bytes, "B"),
             )
 
-    def has_all_frames(self, chunk: range) -> bool:
-        """Returns whether all frames of a chunk are saved."""
-        return all(self.frames.frame_file(index).exists() for index in reversed(chunk))
+    def has_all_frames(self, chunk: range, upcoming: range = range(0)) -> bool:
+        """Returns whether all frames of a chunk are saved, apart from the `upcoming` ones."""
+        others = (index for index in reversed(chunk) if index not in upcoming)
+        return all(self.frames.frame_file(index).exists() for index in others)
 
     def list_files(self, chunk: range) -> list[Path]:
         """Returns the paths of the files into which this job encodes one of its chunks."""

@@ -17,6 +17,7 @@ from pydantic import ValidationError
 
 from vidstyle._version import __version__
 from vidstyle.config.settings import Settings
+from vidstyle.console import ProgressMeter
 from vidstyle.errors import MediaError
 from vidstyle.media.cursor import FrameCursor
 from vidstyle.media.source import Source
@@ -64,11 +65,12 @@ def stylize_shots(
 
     A shot that an earlier run has split keeps its segments.
     """
-    cursor, finished = FrameCursor(inputs.source.frames), encoder.frames.finished_frames()
-    for scan in scans:
-        if not finished.issuperset(scan.frames):
-            for segment in load_segments(encoder.frames, scan):
-                stylize_segment(inputs, segment, encoder, progress, cursor)
+    finished = encoder.frames.finished_frames()
+    with closing(FrameCursor(inputs.source.frames_ahead)) as cursor:
+        for scan in scans:
+            if not finished.issuperset(scan.frames):
+                for segment in load_segments(encoder.frames, scan):
+                    stylize_segment(inputs, segment, encoder, progress, cursor)
 
 
 def stylize_segment(
@@ -87,10 +89,17 @@ def stylize_segment(
     Args:
         cursor: reads the video's frames, and may have read the segment before.
     """
+    if cursor is None:
+        with closing(FrameCursor(inputs.source.frames_ahead)) as cursor:
+            return stylize_segment(inputs, segment, encoder, progress, cursor)
 
     def report(index: int, image: ImageArray) -> None:
-        progress.frame(index, resize(image, inputs.output_source.info.size, "bilinear"))
-        encoder.advance(index)
+        shown = None
+        if getattr(progress.frame, "__func__", None) not in (Progress.frame, ProgressMeter.frame):
+            # The receiver gets a copy, since it may draw on the frame that the encoder awaits.
+            shown = resize(image.copy(), inputs.output_source.info.size, "bilinear")
+        progress.frame(index, shown)
+        encoder.advance(index, image, gap.stop)
 
     store, first = encoder.frames, segment.frames.start
     is_foreign = store.layout.versions.get(store.shot_of(first).key) != __version__
