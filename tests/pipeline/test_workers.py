@@ -9,11 +9,20 @@ from contextlib import closing
 
 import psutil
 import pytest
+import torch
 
-from tests.pipeline.helpers import fast_flags, make_style, make_take
+from tests.pipeline.helpers import (
+    Interrupted,
+    Recorder,
+    fast_flags,
+    fast_keywords,
+    make_style,
+    make_take,
+)
 from tests.pipeline.worker_cases import *  # noqa: F403
-from vidstyle import runtime
-from vidstyle.pipeline import local_workers
+from vidstyle import runtime, stylize
+from vidstyle.pipeline import local_workers, scheduler
+from vidstyle.pipeline.frame_store import FrameStore
 from vidstyle.pipeline.local_workers import LocalWorkers
 
 
@@ -41,6 +50,77 @@ def test_workers_are_lowered_with_one_line(wanted, worker_bytes, count, reason, 
     with closing(LocalWorkers(wanted, "cpu", worker_bytes)) as workers:
         assert workers.count == count
     assert [reason in message for message in caplog.messages] == [True] * bool(reason)
+
+
+@pytest.mark.parametrize(
+    ("device", "free", "count", "reason"),
+    [
+        ("auto", [9e9], 4, None),
+        ("auto", [5e9], 2, "since each needs about 2.0 GB on its GPU, and 5.0 GB are free"),
+        ("auto", [9e9, 3e9], 3, "using 3 instead of 4"),
+        ("cuda:0", [3e9, 9e9], 1, "using 1 instead of 4"),
+        ("auto", [None], 1, "0.0 GB are free"),
+    ],
+)
+def test_workers_fit_into_the_gpus(device, free, count, reason, monkeypatch, caplog):
+    def measure(index):
+        if free[index] is None:
+            raise RuntimeError("CUDA error: out of memory")
+        return free[index], 24e9
+
+    monkeypatch.setattr(local_workers, "resolve_device", lambda _: torch.device("cuda:0"))
+    monkeypatch.setattr("torch.cuda.device_count", lambda: len(free))
+    monkeypatch.setattr("torch.cuda.mem_get_info", measure)
+    monkeypatch.delenv("CUDA_VISIBLE_DEVICES", raising=False)
+    with closing(LocalWorkers(4, device, 1, 2e9)) as workers:
+        assert workers.count == count
+    assert [reason in message for message in caplog.messages] == [True] * bool(reason)
+
+
+@pytest.mark.slow
+def test_revision_splits_its_shot_among_all_workers_but_resuming_does_not(tmp_path, monkeypatch):
+    job = (
+        make_take(tmp_path / "take.mkv", 144),
+        make_style(tmp_path / "style.png"),
+        tmp_path / "out",
+    )
+    options = fast_keywords(keyframe_interval=4, cuts=["none", "96f"], workers=2, overwrite=True)
+
+    def run(**keywords):
+        """Runs a job whose workers do nothing, and returns the first frames of their segments."""
+        tasks = []
+        monkeypatch.setattr(scheduler._Submission, "_submit", lambda _, work: tasks.append(work))
+        with pytest.raises(Interrupted):
+            stylize(*job, **options | keywords, progress=Recorder(1), keep_workspace=True)
+        return sorted(task.frames.start for task in tasks if not isinstance(task, range))
+
+    assert run() == [0, 96]
+    store = FrameStore(tmp_path / "out.vidstyle")
+    for index in range(96):
+        store.save_frame(index, store.read_frame(0))
+    assert run() == [96]
+    assert run(shots=[{"at": "99f", "seed": 1}]) == [96, 120]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("device", "message"),
+    [("cuda:7", "a worker uses the CPU, since it lacks cuda:7"), ("auto", "using the CPU, since")],
+)
+def test_fallback_of_workers_to_the_cpu_is_reported_once(
+    device, message, tmp_path, monkeypatch, caplog
+):
+    """Only the workers' processes see the failing card."""
+    (tmp_path / "sitecustomize.py").write_text(
+        "import os, vidstyle.device\n"
+        "del os.environ['VIDSTYLE_DEVICE']\n"
+        f"vidstyle.device.available_devices = lambda: ['{'cuda:7' if device == 'auto' else 'cpu'}']"
+    )
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.setattr(local_workers, "resolve_device", lambda _: torch.device("cpu"))
+    job = make_take(tmp_path / "take.mkv", 3), make_style(tmp_path / "style.png"), tmp_path / "out"
+    stylize(*job, **fast_keywords(cuts=["1f", "2f"], device=device), workers=2)
+    assert [message in text for text in caplog.messages] == [True]
 
 
 def test_limits_of_a_container_count(tmp_path, monkeypatch):

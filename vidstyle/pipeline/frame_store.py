@@ -188,6 +188,10 @@ class FrameStore:
         except ValueError, TypeError, OverflowError:
             raise WorkspaceError(f"{file} is damaged; delete the file and run again") from None
 
+    def has_split(self, shot_start: int) -> bool:
+        """Returns whether `save_split` has been called for a shot, even with no frame indices."""
+        return self._split_file(shot_start).exists()
+
     def save_split(self, shot_start: int, starts: list[int]) -> None:
         """Records the frame indices at which a shot is split into segments, for `load_split`."""
         with translate_disk_errors(self.directory):

@@ -79,14 +79,17 @@ class LocalWorkers:
             the number is lowered, with a warning.
         device: the setting `device`.
         worker_bytes: the memory that one worker needs.
+        gpu_bytes: the memory that one worker needs on a CUDA device, or 0 to set no limit.
 
     Raises:
         UsageError: the device is not available.
     """
 
-    def __init__(self, count: int, device: str, worker_bytes: float) -> None:
+    def __init__(self, count: int, device: str, worker_bytes: float, gpu_bytes: float = 0) -> None:
         gpus = _list_gpus(device)
-        self.count = _limit_count(count, worker_bytes)
+        self.count = _limit_count(
+            count, worker_bytes, gpu_bytes, _measure_gpus(device) if gpu_bytes else []
+        )
         self.threads = min(count_machine_cores() // self.count, count_cores())
         self._idle: LifoQueue[_Worker] = LifoQueue()  # the latest worker has its networks loaded
         for number in reversed(range(self.count)):
@@ -154,18 +157,35 @@ class LocalWorkers:
             self._idle.put(worker)
 
 
-def _limit_count(count: int, worker_bytes: float) -> int:
+def _limit_count(
+    count: int, worker_bytes: float, gpu_bytes: float, free_gpu_bytes: list[int]
+) -> int:
     """Returns how many of `count` workers this machine can run. Logs a warning if fewer."""
     cores, free_bytes = count_machine_cores(), measure_free_memory()
-    memory = f"each needs about {worker_bytes / 1e9:.1f} GB, and {free_bytes / 1e9:.1f} GB are free"
-    limit, reason = min(
+    memory = "each needs about {:.1f} GB{}, and {:.1f} GB are free"
+    limits = [
         (cores, f"this machine offers {cores} core{'s' * (cores > 1)}"),
-        (max(int(free_bytes / worker_bytes), 1), memory),
-        key=lambda pair: pair[0],
-    )
+        (int(free_bytes / worker_bytes), memory.format(worker_bytes / 1e9, "", free_bytes / 1e9)),
+    ]
+    for number, free in enumerate(free_gpu_bytes):  # the GPUs get their workers in turn
+        limit = int(free / gpu_bytes) * len(free_gpu_bytes) + number
+        limits.append((limit, memory.format(gpu_bytes / 1e9, " on its GPU", free / 1e9)))
+    limit, reason = min(limits, key=lambda pair: pair[0])
+    limit = max(limit, 1)
     if limit < count:
         logger.warning("--workers: using %d instead of %d, since %s", limit, count, reason)
     return min(limit, count)
+
+
+def _measure_gpus(device: str) -> list[int]:
+    """Returns the free memory, in bytes, of each CUDA device that the workers use."""
+    resolved = resolve_device(device)
+    if resolved.type != "cuda":
+        return []
+    indices = range(len(_list_gpus(device))) or [resolved.index]
+    with suppress(RuntimeError):  # a full GPU cannot even be asked
+        return [torch.cuda.mem_get_info(index)[0] for index in indices]
+    return [0]
 
 
 def _list_gpus(device: str) -> list[str]:

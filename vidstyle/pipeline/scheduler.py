@@ -59,6 +59,12 @@ _VIDEO_BYTES_PER_PIXEL = 900
 """Peak memory of a worker, in bytes per pixel of a video's render size."""
 _PHOTO_BYTES_PER_PIXEL = 200
 """Peak memory of a worker, in bytes per pixel of a photo."""
+_WORKER_GPU_BASE_BYTES = 1.5e9
+"""Peak GPU memory of a worker, in bytes, without the part that grows with the frames."""
+_VIDEO_GPU_BYTES_PER_PIXEL = 1000
+"""Peak GPU memory of a worker, in bytes per pixel of a video's render size."""
+_PHOTO_GPU_BYTES_PER_PIXEL = 200
+"""Peak GPU memory of a worker, in bytes per pixel of a photo."""
 
 
 class _WorkOrder(NamedTuple):
@@ -78,15 +84,18 @@ class _Submission:
     _workers: Workers
     _chunks: ChunkStore
 
-    def __init__(self, job: Job, keep_workspace: bool) -> None:
+    def __init__(self, job: Job, keep_workspace: bool, warnings: set[str]) -> None:
         self.job = job
+        self._warnings = warnings
+        """The workers' warnings that have been logged, shared by all jobs of a batch."""
         self.error: Exception | None = None
         """The error that prevented the submission of the job, in whole or in part, if any."""
         self.lock = ExitStack()
         """Holds the workspace lock. Closing the stack stops the tasks, then releases the lock."""
-        self.frame_count = 0
-        self.worker_bytes = _WORKER_BASE_BYTES
-        """The peak memory of a worker that stylizes the job, in bytes."""
+        self.frame_count = self.reused_count = 0
+        self.worker_bytes, self.gpu_bytes = _WORKER_BASE_BYTES, _WORKER_GPU_BASE_BYTES
+        """The peak main memory and GPU memory of a worker that stylizes the job, in bytes."""
+        self._scans: list[ShotScan] = []
         self._tasks: set[Future[list[str]]] = set()
         """The tasks that have not ended."""
         self._resumed_frames: set[int] = set()
@@ -100,34 +109,56 @@ class _Submission:
             self.error = error
             return
         self.frame_count = info.frames
-        pixel_bytes = _PHOTO_BYTES_PER_PIXEL if info.kind == "image" else _VIDEO_BYTES_PER_PIXEL
-        self.worker_bytes += pixel_bytes * math.prod(self._order.job.render_format.size)
+        pixels, is_photo = math.prod(self._order.job.render_format.size), info.kind == "image"
+        self.worker_bytes += pixels * (
+            _PHOTO_BYTES_PER_PIXEL if is_photo else _VIDEO_BYTES_PER_PIXEL
+        )
+        self.gpu_bytes += pixels * (
+            _PHOTO_GPU_BYTES_PER_PIXEL if is_photo else _VIDEO_GPU_BYTES_PER_PIXEL
+        )
 
-    def start(self, workers: Workers, frames_per_worker: float, progress: Progress) -> None:
-        """Locks the workspace, plans the job, and submits its unfinished segments."""
+    def plan(self, workers: Workers, progress: Progress) -> None:
+        """Locks the workspace, plans the job and sets `reused_count`, unless that is done."""
+        if self.error is not None or self._scans:
+            return
+        self._workers, job = workers, self._order.job
+        with self._record_error():
+            workspace = self.lock.enter_context(Workspace(job.workspace_directory))
+            self.lock.callback(lambda: workers.stop(self._tasks))
+            self._scans, self._chunks, self._summary = plan_job(
+                job, workspace, self._order.keep_workspace, progress
+            )
+            store = self._chunks.frames
+            self._resumed_frames = finished = store.finished_frames()
+            others = [shot for shot in self._scans if not finished.issuperset(shot.frames)]
+            # A resumed job must not split more shots, since a split changes the strokes.
+            if not any(store.has_split(shot.first) for shot in others):
+                self.reused_count = self.frame_count - sum(len(shot.frames) for shot in others)
+
+    def start(self, frames_per_worker: float, progress: Progress) -> None:
+        """Submits the unfinished segments of a job that is planned."""
         if self.error is not None:
             return
-        self._workers = workers
-        job = self._order.job
+        job, store = self._order.job, self._chunks.frames
+        with self._record_error():
+            if self._chunks.open_chunks():
+                track_masks(on_local_device(job), store, progress)
+            self._submit_ready_chunks()
+            if len(self._resumed_frames) < self.frame_count:
+                self._chunks.check_disk_space()
+                for segment in plan_segments(job, store, self._scans, frames_per_worker):
+                    if not self._resumed_frames.issuperset(segment.frames):
+                        self._submit(segment)
+
+    @contextmanager
+    def _record_error(self) -> Iterator[None]:
+        """Unlocks the workspace after an error, which must not stop the other jobs."""
         try:
-            with ExitStack() as lock:
-                workspace = lock.enter_context(Workspace(job.workspace_directory))
-                lock.callback(lambda: workers.stop(self._tasks))
-                scans, self._chunks, self._summary = plan_job(
-                    job, workspace, self._order.keep_workspace, progress
-                )
-                store = self._chunks.frames
-                self._resumed_frames = store.finished_frames()
-                if self._chunks.open_chunks():
-                    track_masks(on_local_device(job), store, progress)
-                self._submit_ready_chunks()
-                if len(self._resumed_frames) < self.frame_count:
-                    self._chunks.check_disk_space()
-                    for segment in plan_segments(job, store, scans, frames_per_worker):
-                        if not self._resumed_frames.issuperset(segment.frames):
-                            self._submit(segment)
-                self.lock.push(lock.pop_all())
-        except Exception as error:  # a job that cannot start must not stop the others
+            with self.lock:
+                yield
+                held = self.lock.pop_all()
+            self.lock.push(held)
+        except Exception as error:
             self._tasks.clear()
             self.error = error
 
@@ -174,7 +205,9 @@ class _Submission:
             for task in ended:
                 try:
                     for message in task.result():
-                        logger.warning("%s", message)
+                        if message not in self._warnings:
+                            self._warnings.add(message)
+                            logger.warning("%s", message)
                 except Exception as error:
                     logger.warning("%s: a worker failed: %s", name, str(error).splitlines()[-1])
         return True
@@ -191,7 +224,8 @@ def stylize_on_workers(
     submission. A failed task is logged and leaves chunks open, for `stylize` to complete. Closing
     the generator stops the remaining tasks.
     """
-    submissions = [_Submission(job, keep_workspace) for job in jobs]
+    warnings: set[str] = set()
+    submissions = [_Submission(job, keep_workspace, warnings) for job in jobs]
     device = jobs[0].settings.device
     with ExitStack() as stack:
         workers: Workers
@@ -199,13 +233,22 @@ def stylize_on_workers(
             workers = RayWorkers(stack.enter_context(connect_ray()), count, device)
         else:
             worker_bytes = max(submission.worker_bytes for submission in submissions)
-            workers = stack.enter_context(closing(LocalWorkers(count, device, worker_bytes)))
-        frame_count = sum(submission.frame_count for submission in submissions)
+            gpu_bytes = max(submission.gpu_bytes for submission in submissions)
+            workers = stack.enter_context(
+                closing(LocalWorkers(count, device, worker_bytes, gpu_bytes))
+            )
         for number, submission in enumerate(submissions):
             if number % _MAX_LOCKED_JOBS == 0:
-                for upcoming in submissions[number : number + _MAX_LOCKED_JOBS]:
+                group = submissions[number : number + _MAX_LOCKED_JOBS]
+                for upcoming in group:
                     stack.enter_context(upcoming.lock)
-                    upcoming.start(workers, frame_count / workers.count, progress)
+                    # A new job reuses nothing, so the workers need not wait for its scan.
+                    if upcoming.job.workspace_directory.exists():
+                        upcoming.plan(workers, progress)
+                frame_count = sum(other.frame_count - other.reused_count for other in submissions)
+                for upcoming in group:
+                    upcoming.plan(workers, progress)
+                    upcoming.start(frame_count / workers.count, progress)
             submission.finish(progress)
             yield submission.job, submission.error
 
@@ -251,15 +294,14 @@ def plan_segments(
         stored = store.shot_of(shot.first)
         # A painting determines the rest of its shot, which other segments would not see.
         is_painted = any(index in shot.frames for index in job.paintings)
-        if not (store.load_split(shot.first) or is_painted):
+        if not (store.load_split(shot.first) or is_painted or finished.issuperset(shot.frames)):
             starts = []
             for frames in stored.stretches:
                 last_finished = max(finished.intersection(frames), default=frames.start - 1)
                 count = round(len(frames) / frames_per_worker)
                 unfinished = range(last_finished + 1, frames.stop)
                 starts += split_evenly(unfinished, count, looks[stored.look].settings)
-            if starts:
-                store.save_split(shot.first, starts)
+            store.save_split(shot.first, starts)
         yield from reversed(load_segments(store, shot))
 
 
@@ -275,15 +317,17 @@ def _run_task(order: _WorkOrder, work: Segment | range, threads: int) -> list[st
     torch.set_num_threads(threads)
     cv2.setNumThreads(threads)
     Workspace(order.job.workspace_directory).check_ownership()  # the path can lead elsewhere here
-    inputs, chunks = _open_job(
-        on_local_device(order.job), order.submission_id, order.keep_workspace
-    )
-    with _collect_warnings() as records, ChunkEncoder(inputs, chunks) as encoder:
-        if isinstance(work, Segment):
-            stylize_segment(inputs, work, encoder, Progress())
-            encoder.finish()
-        else:
-            encoder.encode(work, Progress())
+    with _collect_warnings() as records:
+        job = on_local_device(order.job)
+        if job is not order.job and resolve_device("auto").type == "cpu":
+            logger.warning("a worker uses the CPU, since it lacks %s", order.job.settings.device)
+        inputs, chunks = _open_job(job, order.submission_id, order.keep_workspace)
+        with ChunkEncoder(inputs, chunks) as encoder:
+            if isinstance(work, Segment):
+                stylize_segment(inputs, work, encoder, Progress())
+                encoder.finish()
+            else:
+                encoder.encode(work, Progress())
         return [record.getMessage() for record in records]
 
 
