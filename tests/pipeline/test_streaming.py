@@ -5,8 +5,7 @@ import threading
 import pytest
 
 from tests.clips import make_clip
-from tests.pipeline.helpers import Interrupted, Recorder, read_files
-from tests.pipeline.test_chunks import CHUNK, NO_STYLE, flip_bit, short_chunks  # noqa: F401
+from tests.pipeline.helpers import Interrupted, Recorder, fast_keywords, read_files
 from vidstyle import stylize
 from vidstyle.media import video
 from vidstyle.media.decode import VideoDecoder
@@ -16,8 +15,16 @@ from vidstyle.pipeline.frame_store import FrameStore
 from vidstyle.progress import Progress
 from vidstyle.shots import cuts, illumination
 
-pytestmark = pytest.mark.usefixtures("short_chunks")
+CHUNK = 8
 LENGTH = 3 * CHUNK + 3
+NO_STYLE = fast_keywords(style_weight=0)
+
+
+@pytest.fixture(autouse=True)
+def short_chunks(monkeypatch):
+    for module in ("chunk_records", "chunks", "segments"):
+        monkeypatch.setattr(f"vidstyle.pipeline.{module}.CHUNK_FRAMES", CHUNK)
+    monkeypatch.setattr(encoder, "MAX_BACKLOG_FRAMES", 2)
 
 
 @pytest.fixture(scope="module")
@@ -100,7 +107,7 @@ def test_job_that_is_interrupted_inside_a_chunk_leaves_no_thread_and_resumes(
     assert set(threading.enumerate()) <= before
     assert not caplog.messages
     if is_damaged:
-        flip_bit(FrameStore(tmp_path / "out.mp4.vidstyle").frame_file(CHUNK + 1))
+        FrameStore(tmp_path / "out.mp4.vidstyle").frame_file(CHUNK + 1).write_bytes(b"damaged")
     assert stylize(clip, [], tmp_path / "out.mp4", **NO_STYLE).read_bytes() == expected
     assert len(caplog.messages) == is_damaged
 
