@@ -28,7 +28,7 @@ def guided_filter(
         weights: the weight of each of the values in the fit, above 0. Equal by default.
     """
     box = partial(box_filter, side=2 * radius + 1)
-    total_weight = None if weights is None else box(weights)
+    total_weight = 1 if weights is None else box(weights)
 
     def blur(planes: Tensor) -> Tensor:
         return box(planes) if weights is None else box(weights * planes) / total_weight

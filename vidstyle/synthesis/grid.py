@@ -73,12 +73,12 @@ class Poses(NamedTuple):
             side: the number of samples along each side of a patch.
             spacing: the distance between the samples, in pixels of an image of `self.size`.
         """
-        scale = np.divide(size_of(texture.pixels), self.size)[::-1]
+        y_scale, x_scale = np.divide(size_of(texture.pixels), self.size)
         angles = self.angles
         poses = torch.column_stack(
             [self.centers, angles.cos(), angles.sin(), torch.ones_like(angles)]
         )
-        positions = poses @ _build_basis(side, spacing, *scale, angles.device)
+        positions = poses @ _build_basis(side, spacing, x_scale, y_scale, angles.device)
         return sample_texture(positions.view(-1, side**2, 2), texture)
 
 

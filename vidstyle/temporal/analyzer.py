@@ -6,7 +6,7 @@ from concurrent.futures import Future
 from contextlib import closing
 from functools import cache, partial
 from itertools import islice
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import numpy as np
 
@@ -74,7 +74,7 @@ class FrameAnalyzer:
                     due = frame.position + SEARCH_INTERVAL_FRAMES
                 yield window, self._context.schedule.at(frame.original)
 
-        stages = [
+        stages: list[tuple[Callable[[Any], Any], int]] = [
             (self._measure, threads),
             (self._follow, 1),
             (self._describe, threads),
