@@ -26,6 +26,9 @@ _MAX_SHRINK_FACTOR = 32
 factor of 47 (pytorch/pytorch#103589)."""
 _LANCZOS_MIDPOINT_TAPS = -0.01263, 0.05976, -0.16601, 0.61888, 0.61888, -0.16601, 0.05976, -0.01263
 """Lanczos filter with four lobes that interpolates midway between a pixel and the next pixel."""
+_BILINEAR_FRACTION = 0.22
+"""Weight of bilinear interpolation in a warp of strokes. Bicubic interpolation alone raises their
+contrast, which adds up to ringing in a dozen warps."""
 _SEARCH_BATCH_SCORES = 1 << 25
 """Number of scores that the search for patches computes at once, which take 134 MB."""
 _BATCH_PIXELS = 1 << 22
@@ -215,19 +218,23 @@ def oversample(image: Tensor) -> Tensor:
 
 
 def warp_oversampled(oversampled: Tensor, flow: Tensor) -> Tensor:
-    return sample(oversampled, resize_flow(flow, size_of(oversampled)), "bicubic")
+    return sample(oversampled, resize_flow(flow, size_of(oversampled)), "mixed")
 
 
 def sample(
     values: Tensor, flow: Tensor, mode: str = "bilinear", fill: float | None = None
 ) -> Tensor:
     source, positions = values.float(), _find_positions(flow)
-    if mode == "lanczos":  # at twice the size, bicubic interpolation loses hardly any detail
-        source, positions, mode = _insert_midpoints(source), 2 * positions, "bicubic"
-    if fill is None:
-        warped = _sample_at(source, positions.movedim(1, 3), mode, "border")
+    if mode == "lanczos":  # at twice the size, four taps lose as little detail as Lanczos's eight
+        source, positions, mode = _insert_midpoints(source), 2 * positions, "mixed"
+    positions = positions.movedim(1, 3)
+    if fill is not None:
+        warped = fill + _sample_at(source - fill, positions, mode, "zeros")
+    elif mode == "mixed":
+        sharp, soft = (_sample_at(source, positions, x, "border") for x in ("bicubic", "bilinear"))
+        warped = sharp.lerp_(soft, _BILINEAR_FRACTION)
     else:
-        warped = fill + _sample_at(source - fill, positions.movedim(1, 3), mode, "zeros")
+        warped = _sample_at(source, positions, mode, "border")
     # The grid's coordinates are rounded, so a resting pixel would drift.
     is_moved = (flow != 0).any(dim=1, keepdim=True)
     return torch.where(is_moved, _cast(warped, values.dtype), values)
