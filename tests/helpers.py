@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable
 from fractions import Fraction
+from functools import partial
 from typing import Any
 
 import numpy as np
@@ -57,6 +58,12 @@ def stylize_loop(engine: Engine, frames: list[Frame], **options: Any) -> list[St
     results = engine.stylize_shot(frames, bounds=SegmentBounds(end=end), **options)
     first: StylizedFrame = next(results)
     return [first, *results]
+
+
+def set_flag(request, backend, name, value):
+    """Sets a flag of torch for one test. `monkeypatch` would try to delete the flag afterwards."""
+    request.addfinalizer(partial(setattr, backend, name, getattr(backend, name)))
+    setattr(backend, name, value)
 
 
 def changing_square(side: int) -> list[np.ndarray]:

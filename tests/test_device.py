@@ -4,8 +4,10 @@ The CPU's results to compare with come from torch's kernels too. `tests/ops/test
 compares those with OpenCV's.
 """
 
+import threading
 from fractions import Fraction
 from functools import cache
+from operator import attrgetter
 from unittest.mock import Mock
 
 import cv2
@@ -14,21 +16,34 @@ import pytest
 import torch
 
 from benchmarks import report
-from tests.helpers import make_engine, random_blocks, stack_images, to_frames
+from tests.clips import make_clip
+from tests.helpers import make_engine, panning, random_blocks, set_flag, stack_images, to_frames
 from tests.people import find_people
-from tests.pipeline.helpers import stylize_still
+from tests.pipeline.helpers import fast_keywords, read_stack, stylize_still, write_png
 from tests.scenes import Scene, procedural_image
 from tests.simulation import FAKE, FakeDevice, simulate
+from vidstyle import Stylizer, stylize
 from vidstyle.blocks import gram, non_occlusion_mask, warp
 from vidstyle.config.settings import Settings
+from vidstyle.device import (
+    CUDA_FLAGS,
+    _choose_working_device,
+    default_torch_state,
+    resolve_device,
+    supports_threads,
+)
 from vidstyle.engine import Engine
 from vidstyle.media.images import read_image
 from vidstyle.nst import optimizers
 from vidstyle.ops.assignment import assign_patches
 from vidstyle.ops.filters import box_blur
+from vidstyle.ops.replay import free_graphs
 from vidstyle.ops.resize import resize
 from vidstyle.ops.sinkhorn import SinkhornTransport
+from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
 from vidstyle.subjects.captions import CaptionHistory
+from vidstyle.temporal import propagation
+from vidstyle.temporal.driver import Checkpoint, SegmentBounds
 from vidstyle.types import Frame, to_float
 
 
@@ -216,15 +231,15 @@ def test_gatys_preset_matches_cpu_result(device, optimizer, monkeypatch):
 
 
 def test_steps_between_keyframes_match_cpu_result(device):
-    def stylize(device, steps):
+    def stylize_pan(device, steps):
         engine = make_engine(device=device, frame_iterations=steps)
         pan = random_blocks(0, (48, 72))
         frames = to_frames([pan[:, 3 * t : 3 * t + 64] for t in range(3)])
         return stack_images(engine.stylize_shot(frames))[1]
 
-    result = stylize(device, 2)
-    assert np.abs(result - stylize("cpu", 2)).mean() < 0.1
-    assert np.abs(result - stylize("cpu", 0)).mean() > 0.3  # or the steps would not be compared
+    result = stylize_pan(device, 2)
+    assert np.abs(result - stylize_pan("cpu", 2)).mean() < 0.1
+    assert np.abs(result - stylize_pan("cpu", 0)).mean() > 0.3  # or the steps would not be compared
 
 
 @pytest.mark.slow
@@ -233,23 +248,151 @@ def test_images_as_long_as_a_12_megapixel_photo_are_stylized(device):
 
 
 @pytest.mark.slow
-def test_frame_between_keyframes_has_few_transfers_and_no_new_shapes(simulator, monkeypatch):
-    """Two squares of changing sizes show something else in each frame. Each square is a tile."""
-    monkeypatch.setattr("vidstyle.temporal.driver._RENDERED_AHEAD_FRAMES", 0)
-    images = [random_blocks(0, (120, 240), 16) for _ in range(6)]
+def test_frame_between_keyframes_has_few_transfers_and_no_new_shapes(simulator):
+    """Two squares of changing sizes show something else in each frame."""
+    images = [random_blocks(0, (120, 240), 16) for _ in range(13)]
     for index, image in enumerate(images):
         side = 18 + index
         image[:side, :side] = image[-side:, -side:] = random_blocks(index + 1, (side, side))
     engine = make_engine(device="fake", saliency=False)
     results = engine.stylize_shot(to_frames(images))
-    next(results), next(results)  # both keyframes, and the features of the style
-    shapes = set(simulator.convolution_shapes)
-    for _ in range(3):
-        simulator.counts.clear()
+    for _ in range(4):  # both keyframes, the features of the style, and the graphs
         next(results)
-        assert 0 < simulator.counts["reads"] <= 2 * 4
-        assert 0 < simulator.counts["uploads"] <= 2 * 10
+    shapes = set(simulator.convolution_shapes)
+    simulator.counts.clear()
+    for _ in range(5):
+        next(results)
+    counts = simulator.counts.copy()
+    results.close()
+    assert 0 < counts["reads"] <= 5 * 8
+    assert 0 < counts["uploads"] <= 5 * 20
     assert simulator.convolution_shapes == shapes
+    if simulator.backend == "cuda":
+        assert counts["replays"] >= 5 * 10
+        assert counts["operators"] <= 5 * 600
+
+
+def film_portrait(count):
+    portrait = resize(read_image(report.SAMPLES / "face.jpg"), (64, 64))
+    scene = np.hstack([random_blocks(0, (64, 40)), portrait])
+    return [scene[:, 4 * t : 4 * t + 64] for t in range(count)]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("loss", ["nearest", "histogram"])
+def test_cuda_gives_the_same_bytes_without_replays_and_after_resuming(loss, monkeypatch):
+    """The simulated card rounds its atomic sums differently each time."""
+    frames = to_frames(film_portrait(7))
+    with simulate("cuda") as device:
+        engine = make_engine(device="fake", working_size=32, keyframe_interval=2, style_loss=loss)
+        results = [*engine.stylize_shot(frames, runs_ahead=True)]
+        assert device.counts["replays"] > 50
+        monkeypatch.setattr("vidstyle.ops.replay._CALLS_BEFORE_REPLAY", -1)
+        free_graphs()
+        arrays = {name: np.array(x) for name, x in to_arrays(results[2].checkpoint).items()}
+        bounds = SegmentBounds(from_arrays(Checkpoint, arrays), frames)
+        resumed = [*engine.stylize_shot(frames[3:], bounds=bounds)]
+    for result, expected in zip(resumed, results[3:], strict=True):
+        np.testing.assert_array_equal(result.image, expected.image)
+    assert torch.equal(*(run[-1].checkpoint.state.previous.maps for run in (resumed, results)))
+
+
+FEATURES = {
+    "default": {},
+    "draft": {"preset": "draft"},
+    "motifs": {"motifs": True},
+    "adam": {"optimizer": "adam", "init": "noise"},
+    "ruder": {"preset": "ruder", "model": "vgg16", "long_term_frames": [2]},
+    "mask": {"mask": "mask.png"},
+    "schedule": {"style_schedule": "0f: a.png, 2f: b.png"},
+    "loop": {"loop": True},
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("feature", FEATURES)
+def test_job_on_files_matches_cpu_result(simulator, feature, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    clip = make_clip(tmp_path / "in.mkv", film_portrait(4), rate=24, codec="ffv1", pix_fmt="bgr0")
+    write_png(tmp_path / "mask.png", np.uint8(255 * (np.indices((64, 64, 3))[1] > 30)))
+    styles = [write_png(tmp_path / f"{x}.png", procedural_image(40, 40, ord(x))) for x in "ab"]
+    styles = styles[: {"mask": 2, "schedule": 0}.get(feature, 1)]
+    settings = fast_keywords(working_size=32, keyframe_iterations=2) | FEATURES[feature]
+    result, expected = (
+        read_stack(stylize(clip, styles, f"{device}/", **settings | {"device": device}))
+        for device in ("fake", "cpu")
+    )
+    assert simulator.convolution_shapes
+    assert np.abs(result - expected.astype(int)).mean() < 0.1
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("backend", "runs_ahead"), [("cuda", True), ("mps", False)])
+def test_keyframes_run_ahead_except_on_mps(backend, runs_ahead, monkeypatch):
+    threads = set()
+
+    def record_thread(*arguments, stylize_keyframe=propagation.stylize_keyframe):
+        threads.add(threading.current_thread())
+        return stylize_keyframe(*arguments)
+
+    monkeypatch.setattr(propagation, "stylize_keyframe", record_thread)
+    with simulate(backend):
+        engine = make_engine(device="fake", saliency=False)
+        assert len([*engine.stylize_shot(panning(2), runs_ahead=True)]) == 2
+    assert [thread is not threading.current_thread() for thread in threads] == [runs_ahead]
+    assert supports_threads(torch.device(backend)) == runs_ahead
+
+
+def read_flags():
+    return {path: attrgetter(path)(torch.backends) for path in CUDA_FLAGS}
+
+
+def test_job_sets_its_cuda_flags_and_restores_the_callers(request):
+    set_flag(request, torch.backends.cudnn, "benchmark", True)
+    set_flag(request, torch.backends.cuda.matmul, "fp32_precision", "tf32")
+    before, during = read_flags(), []
+    stylizer = Stylizer(procedural_image(40, 40), **fast_keywords())
+    stylizer(procedural_image(32, 32), on_step=lambda _: during.append(read_flags()))
+    assert during
+    assert all(flags == CUDA_FLAGS for flags in during)
+    assert read_flags() == before != CUDA_FLAGS
+
+
+def test_cuda_flags_last_until_the_last_of_two_overlapping_jobs_ends():
+    before, is_started, may_end = read_flags(), threading.Event(), threading.Event()
+
+    @default_torch_state()
+    def run_other_job():
+        is_started.set()
+        may_end.wait(60)
+
+    other = threading.Thread(target=run_other_job)
+    with default_torch_state():
+        other.start()
+        is_started.wait(60)
+    between = read_flags()
+    may_end.set()
+    other.join()
+    assert (between, read_flags()) == (CUDA_FLAGS, before)
+
+
+@pytest.mark.parametrize(
+    ("listing", "visible", "warnings"),
+    [(b"GPU 0: NVIDIA RTX 3060", None, 1), (b"No devices found.", None, 0), (b"GPU 0: A", "", 0)],
+    ids=["unused card", "only a driver", "hidden card"],
+)
+def test_card_that_torch_cannot_use_gets_one_line(listing, visible, warnings, monkeypatch, caplog):
+    monkeypatch.setattr("vidstyle.device.available_devices", lambda: ["cpu"])
+    monkeypatch.setattr("shutil.which", lambda name: name)
+    monkeypatch.setattr("subprocess.run", Mock(return_value=Mock(stdout=listing)))
+    monkeypatch.delenv("VIDSTYLE_DEVICE")
+    monkeypatch.delenv("CUDA_VISIBLE_DEVICES", raising=False)
+    if visible is not None:
+        monkeypatch.setenv("CUDA_VISIBLE_DEVICES", visible)
+    _choose_working_device.cache_clear()
+    assert [resolve_device("auto").type for _ in range(2)] == ["cpu", "cpu"]
+    _choose_working_device.cache_clear()
+    assert ["pytorch.org" in message for message in caplog.messages] == [True] * warnings
 
 
 def test_patch_search_of_1080p_takes_few_calls():

@@ -5,10 +5,12 @@ import pytest
 import torch
 
 from benchmarks import report
-from tests.scenes import procedural_image
+from tests.helpers import set_flag
+from tests.scenes import Scene, procedural_image
 from vidstyle import Stylizer
 from vidstyle.device import available_devices
 from vidstyle.nst.losses import STYLE_LOSSES, gram
+from vidstyle.ops import replay
 from vidstyle.ops.convert import to_tensor
 
 DEVICE = available_devices()[0]
@@ -49,3 +51,41 @@ def test_half_tensor_is_stylized_under_autocast():
         result = stylizer(image)
     assert (result.device, result.dtype) == (image.device, image.dtype)
     assert (result - stylizer(image)).abs().mean() < 0.05
+
+
+needs_cuda = pytest.mark.skipif(DEVICE != "cuda", reason="needs CUDA")
+
+
+def stylize_tensors():
+    scene = Scene(size=(128, 192))
+    stylizer = Stylizer(
+        procedural_image(64, 64), device=DEVICE, working_size=64, keyframe_interval=3
+    )
+    return torch.cat([*stylizer.video(to_tensor(scene.frame(t), DEVICE) for t in range(10))])
+
+
+@needs_cuda
+def test_video_depends_neither_on_replays_nor_on_the_callers_flags_and_stream(
+    request, monkeypatch, caplog
+):
+    caplog.set_level("INFO", replay.__name__)
+    expected = stylize_tensors()
+    assert expected.is_cuda
+    assert not caplog.messages  # all graphs could be recorded
+    replay.free_graphs()
+    monkeypatch.setattr(replay, "_CALLS_BEFORE_REPLAY", -1)
+    set_flag(request, torch.backends.cudnn, "benchmark", True)
+    set_flag(request, torch.backends.cuda.matmul, "allow_tf32", True)
+    with torch.inference_mode(), torch.cuda.stream(torch.cuda.Stream()):
+        assert torch.equal(stylize_tensors(), expected)
+    assert torch.backends.cuda.matmul.allow_tf32
+
+
+@needs_cuda
+def test_function_that_cannot_be_recorded_still_works():
+    function, double = map(replay.replayable, (lambda x: x * x.sum().item(), lambda x: 2 * x))
+    for value in range(5):
+        values = torch.full((1, 2), float(value), device=DEVICE)
+        assert function(values).tolist() == [2 * [2 * value**2]]
+        assert double(values).tolist() == [2 * [2 * value]]
+    assert torch.rand(1, device=DEVICE) < 1  # a recording blocks the generator until it ends

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from functools import cache
 from operator import attrgetter
+from threading import Lock
 
 import torch
 
@@ -26,6 +27,8 @@ CUDA_FLAGS = {
 """The attributes of `torch.backends` with which jobs run, whatever the caller has chosen."""
 _CUDA_ADVICE = "install a build of torch for your card and driver from pytorch.org/get-started"
 """What to do if torch cannot use an NVIDIA card."""
+
+_flag_lock, _flag_users, _flag_restorers = Lock(), set[object](), ExitStack()
 
 
 def available_devices() -> list[str]:
@@ -127,11 +130,7 @@ def default_torch_state() -> Iterator[None]:
     with torch.inference_mode(False), ExitStack() as stack:  # also enables gradients
         for device_type in ("cpu", "cuda", "mps"):
             stack.enter_context(torch.autocast(device_type, enabled=False))
-        for path, value in CUDA_FLAGS.items():
-            owner, _, name = path.rpartition(".")
-            backend = attrgetter(owner)(torch.backends)
-            stack.callback(setattr, backend, name, getattr(backend, name))
-            setattr(backend, name, value)
+        stack.enter_context(_set_cuda_flags())
         if torch.cuda.is_initialized():  # type: ignore[no-untyped-call, unused-ignore]
             stack.enter_context(_use_default_stream())
         default = torch.empty(0)
@@ -141,6 +140,26 @@ def default_torch_state() -> Iterator[None]:
             stack.callback(torch.set_default_dtype, default.dtype)
             torch.set_default_dtype(torch.float32)
         yield
+
+
+@contextmanager
+def _set_cuda_flags() -> Iterator[None]:
+    """Sets `CUDA_FLAGS`, which all threads share, until the last job of any thread has ended."""
+    user = object()
+    with _flag_lock:
+        for path, value in () if _flag_users else CUDA_FLAGS.items():
+            owner, _, name = path.rpartition(".")
+            backend = attrgetter(owner)(torch.backends)
+            _flag_restorers.callback(setattr, backend, name, getattr(backend, name))
+            setattr(backend, name, value)
+        _flag_users.add(user)
+    try:
+        yield
+    finally:
+        with _flag_lock:
+            _flag_users.remove(user)
+            if not _flag_users:
+                _flag_restorers.close()
 
 
 @contextmanager

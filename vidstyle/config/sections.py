@@ -391,8 +391,8 @@ class OptimizeSettings(Section):
     bfloat16: bool = setting(
         True,
         "run VGG and DINOv2 in bfloat16, which is faster, if the CPU supports AVX-512 BF16. Single "
-        "strokes then differ from the float32 result; other CPUs use float32, and GPUs the default "
-        "of torch, which is TF32 in the convolutions of recent NVIDIA cards",
+        "strokes then differ from the float32 result; other CPUs use float32, and so do GPUs, "
+        "except for TF32 in the convolutions of recent NVIDIA cards",
         is_stable=False,
     )
     init: PathText = setting(

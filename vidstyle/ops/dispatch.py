@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, cast
 import cv2
 import numpy as np
 
-from vidstyle.types import AnyArray
+from vidstyle.types import AnyArray, Size
 
 if TYPE_CHECKING:
     from torch import Tensor
@@ -79,15 +79,21 @@ def map_pixels(kernel: Callable[..., Any], *images: Any) -> Any:
     return view_tensor(kernel(*map(view_array, images)))
 
 
-def map_channels(kernel: Callable[[AnyArray], Any], image: Any) -> Any:
-    """Applies a function that treats channels alike to an array, or a CPU tensor, (N, C, H, W).
+def map_channels(kernel: Callable[..., Any], image: Any, size: Size | None = None) -> Any:
+    """Applies a filter of OpenCV to an array, or to each channel of a CPU tensor, (N, C, H, W).
 
-    A tensor keeps its memory layout.
+    A tensor keeps its memory layout and its dtype.
+
+    Args:
+        kernel: a function of an array that takes the array to write to as `dst`.
+        size: the size of the result, if it is not the size of `image`.
     """
     if isinstance(image, np.ndarray) or is_interleaved(image):
         return map_pixels(kernel, image)
     import torch
 
-    planes = [kernel(plane) for sample in image.numpy() for plane in sample]
-    stacked = np.stack(planes) if len(planes) > 1 else planes[0]
-    return torch.from_numpy(stacked.reshape(*image.shape[:2], *planes[0].shape))
+    source = image.numpy()
+    result = np.empty((*source.shape[:2], *(size or source.shape[2:])), source.dtype)
+    for index in np.ndindex(source.shape[:2]):
+        kernel(source[index], dst=result[index])
+    return torch.from_numpy(result)

@@ -10,6 +10,7 @@ from typing import Any
 
 from vidstyle.config.sections import SourceSettings
 from vidstyle.config.settings import Look, Settings
+from vidstyle.device import default_torch_state
 from vidstyle.engine import Engine, LookEngines, find_palette
 from vidstyle.finisher import FrameFinisher
 from vidstyle.flow.estimators import read_flow_file
@@ -116,6 +117,7 @@ class JobInputs:
             **options,
         )
 
+    @default_torch_state()
     def stylize_frame(self, index: int, look: int = 0, shot: range | None = None) -> StylizedFrame:
         """Stylizes one frame independently of its neighbours, and records the time in `seconds`.
 

@@ -22,7 +22,7 @@ from uuid import UUID, uuid4
 import cv2
 import torch
 
-from vidstyle.device import resolve_device
+from vidstyle.device import default_torch_state, resolve_device
 from vidstyle.errors import UsageError, translate_memory_errors
 from vidstyle.networks.weights import resolve_model
 from vidstyle.pipeline.chunks import ChunkStore
@@ -306,6 +306,7 @@ def plan_segments(
 
 
 @translate_memory_errors()
+@default_torch_state()
 def _run_task(order: _WorkOrder, work: Segment | range, threads: int) -> list[str]:
     """Stylizes a segment, or encodes the chunk with these frames. Runs in a worker.
 
