@@ -9,6 +9,8 @@ from vidstyle.ops.resize import size_of
 
 AffineColorMap = tuple[torch.Tensor, torch.Tensor]
 """The colour map `matrix @ rgb + offset`, as a matrix, (3, 3), and an offset, (3, 1)."""
+ColorStatistics = tuple[torch.Tensor, torch.Tensor]
+"""The mean, (3, 1), and the covariance, (3, 3), of colours, as float64 on the CPU."""
 
 _BT601_LUMA_WEIGHTS = (0.299, 0.587, 0.114)
 """Weights of red, green and blue in the luma of ITU-R BT.601."""
@@ -19,7 +21,7 @@ _VARIANCE_EPSILON = 1e-5
 """Variance that is added to each channel, so that the covariance of a flat image is invertible."""
 
 
-def fit_color_map(image: torch.Tensor, target: torch.Tensor) -> AffineColorMap:
+def fit_color_map(image: torch.Tensor, target: torch.Tensor | ColorStatistics) -> AffineColorMap:
     """Returns the affine map that gives `image` the colour mean and covariance of `target`.
 
     The matrix is the optimal transport between two normal distributions,
@@ -27,10 +29,11 @@ def fit_color_map(image: torch.Tensor, target: torch.Tensor) -> AffineColorMap:
     `target` (Pitié & Kokaram 2007, "The Linear Monge-Kantorovitch Linear Colour Mapping"). The
     eigenvalues of A are limited, so that noise is not amplified too much.
 
-    Both images are (1, 3, H, W) in [0, 1], and may differ in size.
+    Both images are (1, 3, H, W) in [0, 1], and may differ in size. `target` may be the result of
+    `measure_colors` instead.
     """
-    mean, covariance = _color_statistics(image)
-    target_mean, target_covariance = _color_statistics(target)
+    mean, covariance = measure_colors(image)
+    target_mean, target_covariance = target if isinstance(target, tuple) else measure_colors(target)
     root = _matrix_power(covariance, 0.5)
     inverse_root = _matrix_power(covariance, -0.5)
     transport = inverse_root @ _matrix_power(root @ target_covariance @ root, 0.5) @ inverse_root
@@ -64,7 +67,7 @@ class Gamut(Movable):
     def __init__(self, image: torch.Tensor, outlier_fraction: float = 0.01) -> None:
         stride = max(size_of(image)) // 128 + 1
         sample = image[..., ::stride, ::stride]
-        _, covariance = _color_statistics(sample)
+        _, covariance = measure_colors(sample)
         self._axes = torch.linalg.eigh(covariance)[1].float()  # by increasing variance
         quantiles = sample.new_tensor([outlier_fraction, 1 - outlier_fraction])
         coordinates = self._axes.T @ sample[0].flatten(1)
@@ -94,8 +97,8 @@ def transfer_luminance(stylized: torch.Tensor, content: torch.Tensor) -> torch.T
     return (content + luma_difference).clamp(0, 1)
 
 
-def _color_statistics(image: torch.Tensor) -> tuple[torch.Tensor, torch.Tensor]:
-    """Returns an image's colour mean, (3, 1), and covariance, (3, 3), as float64 on the CPU."""
+def measure_colors(image: torch.Tensor) -> ColorStatistics:
+    """Returns the mean and the covariance of an image's colours."""
     colors = image[0].flatten(1).cpu().double()
     identity = torch.eye(3, dtype=torch.float64)
     covariance = torch.cov(colors, correction=0) + _VARIANCE_EPSILON * identity

@@ -52,8 +52,8 @@ class SkinLimits:
     All images are (1, 3, H, W) in [0, 1].
     """
 
-    def __init__(self, reference_frame: Tensor, style: Tensor) -> None:
-        darkening = float(reference_frame.mean() - style.mean())
+    def __init__(self, reference_frame: Tensor, style_luminance: float) -> None:
+        darkening = float(reference_frame.mean()) - style_luminance
         self._max_fall = max(_MAX_BRIGHTNESS_FALL, _DARK_STYLE_FRACTION * darkening)
         white_level = float(reference_frame.amax(dim=1).quantile(0.99))
         self._white_level = max(white_level, 1e-3)

@@ -6,15 +6,16 @@ Luminance here means the mean of R, G and B, in [0, 1].
 """
 
 import math
-from collections.abc import Sequence
+from collections.abc import MutableMapping, Sequence
 
 import cv2
 import numpy as np
 import torch
 from torch import Tensor
 from torch.nn import functional
+from torch.utils.weak import WeakIdKeyDictionary
 
-from vidstyle.color.linear import Gamut, apply_color_map, fit_color_map
+from vidstyle.color.linear import Gamut, apply_color_map, fit_color_map, measure_colors
 from vidstyle.color.skin_tone import SkinLimits
 from vidstyle.config.settings import Settings
 from vidstyle.ops.convert import Movable
@@ -72,6 +73,29 @@ _INPAINT_PRIOR_PIXELS = 0.1
 correction. With fewer such pixels, the correction fades to 0."""
 
 
+class _StyleColors:
+    """The measurements of a style's colours, which every reference frame is fitted to."""
+
+    def __init__(self, style: Tensor) -> None:
+        self.statistics, self.luminance = measure_colors(style), float(style.mean())
+        self.gamut, self.full_gamut = Gamut(style), Gamut(style, outlier_fraction=0.0)
+        self.samples, self.thumbnail = (
+            _sample_colors(style).clone(),
+            _thumbnail_pixels(style).clone(),
+        )
+        self.black_point, self.ink = _black_point(style), _find_ink(style)
+
+
+_measured_styles: MutableMapping[Tensor, _StyleColors] = WeakIdKeyDictionary()
+"""The cache of `_measure_style`. While a scene changes, each frame is a new reference frame."""
+
+
+def _measure_style(style: Tensor) -> _StyleColors:
+    if style not in _measured_styles:
+        _measured_styles[style] = _StyleColors(style)
+    return _measured_styles[style]
+
+
 class ColorTransfer(Movable):
     """Maps the colours of a shot to the colours of one style.
 
@@ -92,22 +116,22 @@ class ColorTransfer(Movable):
     def __init__(self, style: Tensor, reference_frame: Tensor, preserve_skin: float) -> None:
         self._preserve_skin = preserve_skin
         self._thumbnail_size = fit_size(size_of(style), _THUMBNAIL_SIDE_PX, min_side=1)
-        self._gamut = Gamut(style)
-        self.full_gamut = Gamut(style, outlier_fraction=0.0)
-        self._color_map = fit_color_map(reference_frame, style)
+        colors = _measure_style(style)
+        self._gamut, self.full_gamut = colors.gamut, colors.full_gamut
+        self._color_map = fit_color_map(reference_frame, colors.statistics)
         luminance = float(reference_frame.mean())
         self._offset = float(np.interp(luminance, _WHITE_PAGE_LUMINANCES, (0, _WHITE_PAGE_OFFSET)))
         mapped = apply_color_map(reference_frame, self._color_map)
         small = _boost_detail(_to_analysis_size(mapped.clamp(0, 1)))
-        self._palette = _fit_palette(_sample_colors(small), _sample_colors(style))
-        self._mean_luminance = float(style.mean())
+        self._palette = _fit_palette(_sample_colors(small), colors.samples)
+        self._mean_luminance = colors.luminance
         shadow_depth = self._mean_luminance - _black_point(mapped)
-        style_depth = self._mean_luminance - _black_point(style)
+        style_depth = self._mean_luminance - colors.black_point
         self._shadow_gain = min(style_depth / max(shadow_depth, 1e-3), 1.0)
-        self._skin_limits = SkinLimits(reference_frame, style)
+        self._skin_limits = SkinLimits(reference_frame, colors.luminance)
         transferred = self.apply(reference_frame)
         self._style_assignment = SinkhornTransport(
-            _thumbnail_pixels(transferred), _thumbnail_pixels(style), _COLOR_SIGMA
+            _thumbnail_pixels(transferred), colors.thumbnail, _COLOR_SIGMA
         )
         after, before = (image.std() + _FLAT_STD for image in (transferred, reference_frame))
         self.contrast_gain = float(after / before)
@@ -190,7 +214,7 @@ class ShotColors(Movable):
     ) -> None:
         self.reference_frame = reference_frame
         self._amount = settings.balance.style
-        self._inks = [*map(_find_ink, styles)]
+        self._inks = [_measure_style(style).ink for style in styles]
         self.transfers = []
         if settings.color_transfer and self._amount:
             self.transfers = [

@@ -79,21 +79,35 @@ def map_pixels(kernel: Callable[..., Any], *images: Any) -> Any:
     return view_tensor(kernel(*map(view_array, images)))
 
 
-def map_channels(kernel: Callable[..., Any], image: Any, size: Size | None = None) -> Any:
-    """Applies a filter of OpenCV to an array, or to each channel of a CPU tensor, (N, C, H, W).
+def map_channels(
+    kernel: Callable[..., Any], image: Any, size: Size | None = None, samples: bool = False
+) -> Any:
+    """Applies a function of OpenCV to an array, or to each channel of a CPU tensor, (N, C, H, W).
 
     A tensor keeps its memory layout and its dtype.
 
     Args:
         kernel: a function of an array that takes the array to write to as `dst`.
         size: the size of the result, if it is not the size of `image`.
+        samples: whether the function interpolates, and keeps zeros. It then gets up to four
+            channels at once, which share the weights, and no channel that is all 0.
     """
     if isinstance(image, np.ndarray) or is_interleaved(image):
         return map_pixels(kernel, image)
     import torch
 
-    source = image.numpy()
-    result = np.empty((*source.shape[:2], *(size or source.shape[2:])), source.dtype)
-    for index in np.ndindex(source.shape[:2]):
-        kernel(source[index], dst=result[index])
+    planes = image.numpy()
+    result = np.empty((*planes.shape[:2], *(size or planes.shape[2:])), planes.dtype)
+    pairs = [
+        pair for batch in zip(planes, result, strict=True) for pair in zip(*batch, strict=True)
+    ]
+    if samples and len(pairs) > 2:
+        result.fill(0)
+        pairs = [pair for pair in pairs if cv2.hasNonZero(pair[0])]
+    while samples and len(pairs) > 2:
+        sources, targets = zip(*pairs[:4], strict=True)
+        cv2.split(kernel(cv2.merge(sources)), targets)
+        del pairs[:4]
+    for source, target in pairs:
+        kernel(source, dst=target)
     return torch.from_numpy(result)

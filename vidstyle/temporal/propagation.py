@@ -46,7 +46,7 @@ from torch import Tensor
 from vidstyle.config.settings import Settings
 from vidstyle.flow.occlusion import clean_mask
 from vidstyle.nst.inputs import TemporalTarget, WarmStart
-from vidstyle.nst.schedule import plan_keyframe
+from vidstyle.nst.schedule import plan_frame, plan_keyframe
 from vidstyle.ops.pixels import to_unit_range
 from vidstyle.ops.replay import replayable
 from vidstyle.ops.resize import size_of
@@ -164,19 +164,21 @@ def stylize_frame(
     references = [*keyframes]
     if previous is not None:
         references.append(_warp_previous(frame, previous, optimizer.context.settings))
-    scope = "new pixels" if frame.has_paintings else scope
+    has_steps = plan_frame(optimizer.context.settings, frame.size).steps > 0
+    scope = scope if has_steps and not frame.has_paintings else "new pixels"
     blend = _blend(frame.content, references, len(keyframes), scope)
 
     # 2. Give new strokes to what no reference shows. The result is the warm start.
     canvas, new = copy_paint(frame, blend.canvas, blend.new, optimizer.context, blend.confidence)
-    image = warped = canvas.to_working_image()
-    content = None
+    warped, content = canvas.to_working_image(), None
     if new.any():
         start = WarmStart(warped, update=new, reinitialize=blend.region)
         canvas, new, content = _fill_new_pixels(frame, canvas, start, optimizer, people_finder)
-        image = canvas.to_working_image()
+    if not has_steps:
+        return canvas
 
     # 3. Optimise what is new or has moved, under the content, style and temporal losses.
+    image = warped if content is None else canvas.to_working_image()
     target = TemporalTarget(warped, weights=blend.confidence * (1 - new))
     update = torch.maximum(new, blend.warped_update)
     start = WarmStart(image, update, reinitialize=new, targets=[target])
