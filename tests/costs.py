@@ -7,6 +7,7 @@ import numpy as np
 
 from vidstyle.networks.vgg import block_of
 from vidstyle.nst.objective import Objective
+from vidstyle.ops.dispatch import view_array
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
 
 
@@ -16,7 +17,8 @@ def find_renewed_pixels(results):
     optimize, initialize = FrameOptimizer.optimize, FrameOptimizer.initialize_new_pixels
 
     def record(frame, mask):
-        renewed[frame.source.index] = np.maximum(renewed[frame.source.index], mask)
+        index = frame.analysis.source.index
+        renewed[index] = np.maximum(renewed[index], view_array(mask))
 
     def record_optimize(self, frame, warped, start, plan, people):
         record(frame, start.reinitialize)

@@ -71,8 +71,8 @@ def test_thread_count_is_limited_by_omp_num_threads(monkeypatch):
         assert thread_count() == expected
 
 
-@pytest.mark.parametrize(("cores", "threads"), [(3, 3), (4, 4), (5, 4), (64, 4)])
-def test_pools_stop_growing_at_four_cores(cores, threads, monkeypatch):
+@pytest.mark.parametrize(("cores", "threads"), [(3, 3), (4, 4), (5, 5), (8, 8), (9, 8), (64, 8)])
+def test_pools_stop_growing_at_eight_cores(cores, threads, monkeypatch):
     monkeypatch.delenv("OMP_NUM_THREADS")
     monkeypatch.setattr("os.process_cpu_count", lambda: cores)
     assert thread_count() == threads

@@ -14,6 +14,7 @@ from PIL import Image
 
 from benchmarks import report
 from vidstyle.config.settings import Settings
+from vidstyle.device import default_torch_state
 from vidstyle.nst.levels import LevelRunner
 from vidstyle.nst.optimizers import OPTIMIZERS, lbfgs
 
@@ -64,20 +65,26 @@ def test_large_golden_video_needs_the_half_network_and_reaches_the_quarter(monke
     assert report.golden_difference(name, result) > report.MAX_GPU_DIFFERENCE
 
 
+@default_torch_state()
+def find_tf32_uses():
+    """Returns whether the convolutions and the matrix products of a job would now use TF32."""
+    backends = torch.backends.cudnn.conv, torch.backends.cuda.matmul
+    return [backend.fp32_precision == "tf32" for backend in backends]
+
+
 def test_gpu_check_compares_without_tf32(monkeypatch):
     """TF32 keeps 10 bits of a factor's mantissa, which could move the strokes on a healthy card."""
-    backends = torch.backends.cudnn, torch.backends.cuda.matmul
     seen = []
 
     def record(*_):
-        seen.extend(backend.allow_tf32 for backend in backends)
+        seen.extend(find_tf32_uses())
         yield np.zeros((1, 1, 3))
 
-    before = [backend.allow_tf32 for backend in backends]
+    before = find_tf32_uses()
     monkeypatch.setattr("vidstyle.Stylizer.video", record)
     report.stylize_golden_case("photo_starry-night", "cpu")
     assert seen == [False, False]
-    assert [backend.allow_tf32 for backend in backends] == before == [True, False]
+    assert find_tf32_uses() == before == [True, False]
 
 
 @pytest.mark.parametrize(
@@ -87,7 +94,7 @@ def test_gpu_check_also_compares_with_tf32(float32_error, tf32_error, passes, mo
     golden = report.read_image(report.GOLDEN_DIRECTORY / "photo_starry-night.png").astype(int)
 
     def add_error(*_):
-        yield golden + (tf32_error if torch.backends.cudnn.allow_tf32 else float32_error)
+        yield golden + (tf32_error if find_tf32_uses()[0] else float32_error)
 
     monkeypatch.setattr("vidstyle.engine.resolve_device", lambda _: torch.device("cpu"))
     monkeypatch.setattr("vidstyle.Stylizer.video", add_error)

@@ -6,6 +6,7 @@ import pytest
 import torch
 
 from benchmarks.styles import SAMPLES
+from tests.arrays import call_on_arrays
 from tests.pipeline.helpers import FAST_KEYWORDS
 from vidstyle import Stylizer
 from vidstyle.config.settings import Settings
@@ -47,7 +48,7 @@ def measure_ink(frame, skin=NO_SKIN, style=STYLE, **settings):
 def test_step_gets_one_thin_line(color):
     image = np.full((32, 48, 3), 0.5, np.float32)
     image[:, 24:] = color
-    outlines = find_outlines(image)
+    outlines = call_on_arrays(find_outlines, image)
     assert outlines[:, 21:27].max(axis=1).min() > 0.8
     assert not np.delete(outlines, np.s_[21:27], axis=1).any()
 
@@ -57,18 +58,20 @@ def test_step_gets_one_thin_line(color):
 def test_narrow_stripe_gets_faint_lines_and_a_wide_stripe_full_lines(color, width, opacities):
     image = np.full((32, 64, 3), 0.5, np.float32)
     image[:, 24 : 24 + width] = color
-    assert opacities[0] <= find_outlines(image).max() <= opacities[1]
+    assert opacities[0] <= call_on_arrays(find_outlines, image).max() <= opacities[1]
 
 
 def test_noise_and_shading_get_no_lines():
     noise = np.random.default_rng(0).normal(0, 0.04, (96, 128, 3))
-    assert not find_outlines(np.float32(np.linspace(0.2, 0.8, 128)[:, None] + noise)).any()
+    assert not call_on_arrays(
+        find_outlines, np.float32(np.linspace(0.2, 0.8, 128)[:, None] + noise)
+    ).any()
 
 
 def test_white_letters_keep_their_width():
     image = np.full((64, 96, 3), 100, np.uint8)
     image[12:52, 20:26] = image[12:18, 40:80] = image[12:52, 57:63] = 255
-    outlines = find_outlines(to_float(image))
+    outlines = call_on_arrays(find_outlines, to_float(image))
     assert outlines.max() > 0.8
     assert outlines[image[..., 0] == 255].mean() < 0.03
 

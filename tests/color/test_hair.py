@@ -6,7 +6,6 @@ import pytest
 
 from benchmarks.styles import SAMPLES
 from tests.helpers import stack_images, to_frames
-from tests.people import find_people
 from tests.temporal.portraits import HAIR, color_head
 from vidstyle import Stylizer
 from vidstyle.config.settings import Settings
@@ -15,6 +14,7 @@ from vidstyle.media.images import read_style
 from vidstyle.ops.filters import high_pass
 from vidstyle.ops.resize import resize
 from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
+from vidstyle.subjects.people import find_people
 from vidstyle.temporal.driver import Checkpoint, SegmentBounds
 
 pytestmark = pytest.mark.slow

@@ -6,6 +6,7 @@ import cv2
 import numpy as np
 import pytest
 
+from tests.arrays import call_on_arrays
 from tests.flow import shots
 from tests.flow.shots import SKY, TEXTURE, add_noise, film_head, film_landscape, film_pan
 from vidstyle.flow.camera import fill_outlines, is_camera_static, stabilize_flows
@@ -310,7 +311,7 @@ def test_flow_does_not_tear_between_texture_and_a_resting_wall():
 def test_outlines_are_filled_but_not_up_to_the_frame_edge():
     mask = np.zeros((96, 160), bool)
     mask[20:80, [20, 70]] = True
-    assert fill_outlines(mask)[50, [5, 45, 100]].tolist() == [0, 1, 0]
+    assert call_on_arrays(fill_outlines, mask)[50, [5, 45, 100]].tolist() == [0, 1, 0]
 
 
 @pytest.mark.parametrize("wall", [0, 180])

@@ -2,6 +2,7 @@
 
 import numpy as np
 
+from tests.arrays import call_on_arrays
 from vidstyle.flow.camera import is_camera_static
 from vidstyle.flow.occlusion import non_occlusion_mask, select_flow, warp_confidence
 from vidstyle.ops.convert import to_tensor
@@ -12,7 +13,7 @@ def test_stretched_region_has_low_confidence_despite_matching_colors() -> None:
     descriptor = np.full((32, 64, 4), 128, np.float32)
     flow = np.zeros((32, 64, 2), np.float32)
     flow[..., 0] = -(np.arange(64) - 20).clip(0, 20)
-    confidence = warp_confidence(descriptor, descriptor, flow)
+    confidence = call_on_arrays(warp_confidence, descriptor, descriptor, flow)
     assert confidence[:, 24:36].max() < 0.1
     assert confidence[:, 46:].min() > 0.9
 
@@ -53,6 +54,8 @@ def test_static_camera_does_not_tear_a_face_nor_move_the_beige_wall_between_two_
     reference *= 255
     flow = np.full((96, 200, 2), (-4, 0), np.float32)
     flow[38:58, 36:56, 1] = 3 * np.sin(np.arange(20))
-    selected, _ = select_flow(np.roll(reference, 4, axis=1), reference, flow, is_static=True)
+    selected, _ = call_on_arrays(
+        select_flow, np.roll(reference, 4, axis=1), reference, flow, camera=None
+    )
     assert (selected[38:58, 36:56, 0] == -4).all()
     assert not selected[:, 92:106].any()

@@ -9,7 +9,7 @@ import torch
 from benchmarks.styles import SAMPLES
 from benchmarks.video import read_clip
 from tests.costs import count_multiplications, measure_cost
-from tests.nst.helpers import transfer_colors
+from tests.nst.helpers import NOBODY, transfer_colors
 from tests.pipeline.helpers import fast_settings, stylize_still
 from vidstyle import Stylizer
 from vidstyle.color.transfer import ShotColors
@@ -92,7 +92,7 @@ def test_default_prunes_later_keyframes_more_than_first_frames(network):
         first, first_cost = measure_cost(engine.stylize, PHOTO, BLEND)
         schedule = plan_keyframe(settings, (48, 72))
         start = WarmStart(first, ones, ones)
-        _, cost = measure_cost(engine.stylize_warm_start, schedule, PHOTO, start, BLEND)
+        _, cost = measure_cost(engine.stylize_warm_start, schedule, PHOTO, start, BLEND, NOBODY)
         costs.append((first_cost, cost))
     first_ratio, later_ratio = np.divide(costs[1], costs[0])
     assert 0.25 <= first_ratio < 0.3

@@ -25,6 +25,8 @@ STYLE = smooth_noise(1, (48, 64), cell_size=4)
 
 SINGLE_STYLE = StyleBlend((1.0,))
 
+NOBODY = People(*torch.zeros(3, 1, 1, 1, 1))
+
 
 def make_stylizer(*styles, reference_frame=CONTENT, **keywords):
     settings = Settings.load(**{"iterations": 4} | keywords)

@@ -3,13 +3,13 @@
 import pytest
 import torch
 from torch.nn import functional
-from vidstyle.synthesis.assignment import assign_patches
 
 from benchmarks.styles import SAMPLES
 from vidstyle.media.images import read_style
+from vidstyle.ops import assignment
+from vidstyle.ops.assignment import assign_patches
 from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.sinkhorn import SinkhornTransport
-from vidstyle.synthesis import assignment
 from vidstyle.synthesis.grid import find_principal_axes
 
 

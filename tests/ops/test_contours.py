@@ -2,6 +2,7 @@
 
 import numpy as np
 
+from tests.arrays import call_on_arrays
 from vidstyle.ops import contours
 
 
@@ -13,5 +14,5 @@ def test_smoothing_does_not_depend_on_where_its_buffers_lie():
     results, padding = set(), []
     for _ in range(50):
         padding.append(np.empty(96 * 71 + random.integers(999), np.float32))  # shifts the buffers
-        results.add(contours.smooth_along_contours(image, content).tobytes())
+        results.add(call_on_arrays(contours.smooth_along_contours, image, content).tobytes())
     assert len(results) == 1

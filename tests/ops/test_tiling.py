@@ -28,7 +28,7 @@ def test_tiles_cover_large_image_without_seams(size):
     coverage = torch.zeros(size)
     for rows, columns in split_into_tiles(torch.ones((1, 1, *size)), 100_000):
         assert (rows.stop - rows.start) * (columns.stop - columns.start) <= 100_000
-        coverage[rows, columns].lerp_(torch.ones(1), feather_weights((rows, columns), size))
+        coverage[rows, columns].lerp_(torch.ones(1), feather_weights((rows, columns), coverage))
     assert coverage.min() == 1
 
 

@@ -4,6 +4,7 @@ import cv2
 import numpy as np
 import pytest
 
+from tests.arrays import call_on_arrays
 from tests.scenes import Scene, procedural_image
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.warp import (
@@ -12,8 +13,8 @@ from vidstyle.ops.warp import (
     oversample,
     sample,
     warp,
-    warp_array,
     warp_oversampled,
+    warp_pixels,
 )
 from vidstyle.types import Flow
 
@@ -28,6 +29,14 @@ def noise(*shape: int) -> np.ndarray:
 
 def warp_as_tensor(image: np.ndarray, flow: Flow) -> np.ndarray:
     return to_array(warp(to_tensor(image), to_tensor(flow)), np.float32).reshape(image.shape)
+
+
+def warp_array(image: np.ndarray, flow: Flow) -> np.ndarray:
+    return call_on_arrays(warp_pixels, image, flow)
+
+
+def oversample_and_warp(image: np.ndarray, flow: Flow) -> np.ndarray:
+    return call_on_arrays(warp_oversampled, call_on_arrays(oversample, image), flow)
 
 
 arrays_and_tensors = pytest.mark.parametrize("warp", [warp_array, warp_as_tensor])
@@ -61,7 +70,7 @@ def test_oversampled_image_is_exact_at_whole_pixels(dtype) -> None:
     image = (255 * noise(60, 80, 4)).astype(dtype)
     flow = np.zeros((30, 40, 2), np.float32)
     flow[10:20, 10:20] = 2, -1.5
-    warped = warp_oversampled(oversample(image), flow)
+    warped = oversample_and_warp(image, flow)
     np.testing.assert_array_equal(warped[22:38, 22:38], image[19:35, 26:42])
     np.testing.assert_array_equal(warped[42:], image[42:])
 
@@ -72,7 +81,7 @@ def test_oversampled_image_keeps_fine_stripes_between_pixels(shift, direction) -
     """Plain bilinear interpolation would lose up to 29 % of these stripes, four pixels apart."""
     positions = np.dstack([np.indices((24, 24), np.float32)[direction[0]]] * 4)
     flow = shift * constant_flow(*direction, (24, 24))
-    warped = warp_oversampled(oversample(np.sin(np.pi / 2 * positions)), flow)
+    warped = oversample_and_warp(np.sin(np.pi / 2 * positions), flow)
     errors = warped - np.sin(np.pi / 2 * (positions + shift))
     assert np.abs(errors[4:-4, 4:-4]).max() < 0.08
 

@@ -7,6 +7,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
+import torch
 
 from benchmarks.styles import SAMPLES
 from tests.conftest import configure_hub
@@ -105,7 +106,7 @@ def test_advice_of_a_busy_hub_works(restart, tmp_path, monkeypatch):
         with pytest.raises(WeightsError, match="with HF_HUB_OFFLINE=1, the job runs now"):
             people.choose_detector(settings)
         with pytest.raises(WeightsError, match="--fresh with HF_HUB_OFFLINE=1"):
-            people.load_detector("dinov2")
+            people.load_detector("dinov2", torch.device("cpu"))
         with pytest.raises(WeightsError, match="cannot download VGG-16") as raised:
             people.choose_detector(Settings())
         assert "OFFLINE" not in str(raised.value)
@@ -128,7 +129,7 @@ def test_advice_to_delete_names_a_linked_file(restart, tmp_path):
     directory, shared = link_model(tmp_path, b"damaged")
     restart(has_models=False)
     with pytest.raises(WeightsError, match=re.escape(f"delete {directory} and {shared.resolve()}")):
-        people.load_detector("dinov2")
+        people.load_detector("dinov2", torch.device("cpu"))
 
 
 @pytest.mark.skipif(not shutil.which("cp"), reason="needs the cp command")
@@ -139,7 +140,7 @@ def test_advice_to_copy_works_with_a_linked_file(restart, tmp_path):
     subprocess.run([*command.split(), directory, tmp_path], check=True)
     shutil.rmtree(tmp_path / "other")
     restart(has_models=False)
-    people.load_detector("dinov2")
+    people.load_detector("dinov2", torch.device("cpu"))
 
 
 def test_job_that_stylizes_nothing_does_not_ask_for_dinov2(run, restart, caplog):

@@ -26,6 +26,7 @@ from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
 from vidstyle.media.images import read_style
 from vidstyle.ops.convert import to_array, to_tensor
+from vidstyle.ops.dispatch import view_array
 from vidstyle.ops.resize import resize
 from vidstyle.shots.cuts import split_shots
 from vidstyle.temporal import driver
@@ -56,7 +57,7 @@ def transfer_colors(engine, monkeypatch):
 
     def render(intervals, *_):
         for frame in (frame for interval in intervals for frame in interval.frames):
-            content = to_tensor(frame.content.image)
+            content = to_tensor(view_array(frame.content.image))
             image = frame.stylizer.colors.apply(content, frame.blend, use_palette=False)
             yield StylizedFrame(frame.source.original, frame.source.restore(to_array(image)))
 

@@ -14,6 +14,7 @@ from vidstyle.media.images import read_style
 from vidstyle.ops.resize import resize
 from vidstyle.subjects import captions
 from vidstyle.temporal import frame_optimizer
+from vidstyle.types import to_float
 
 PHOTO = read_style(SAMPLES / "photo.jpg")
 """A pagoda behind foliage."""
@@ -25,7 +26,8 @@ def find_captions(image, *others):
     history = captions.CaptionHistory()
     for frame in others or [image]:
         history = history.follow(0, frame)
-    return captions.find_captions(image, history.lines, image.shape[:2])
+    mask = captions.find_captions(image, history.lines)
+    return to_float(resize(mask, image.shape[:2], "bilinear"))
 
 
 def make_ground(size):
@@ -227,7 +229,7 @@ def test_dim_light_neither_makes_nor_hides_a_caption(kind, monkeypatch):
     copied, copy = {}, frame_optimizer._copy_captions
 
     def record(image, frame, mask):
-        copied[frame.source.position] = mask is not None
+        copied[frame.analysis.source.position] = mask is not None
         return copy(image, frame, mask)
 
     monkeypatch.setattr(frame_optimizer, "_copy_captions", record)

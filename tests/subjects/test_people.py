@@ -9,13 +9,14 @@ import torch
 
 from benchmarks import people as fitting
 from benchmarks.styles import SAMPLES
+from tests.arrays import call_on_arrays
 from tests.clips import read_frames
 from tests.people import find_people
 from tests.temporal.portraits import CHEEKS, HAIR, color_head
 from vidstyle import Stylizer
 from vidstyle.media.images import read_style
 from vidstyle.networks.weights import HUB_DINOV2, download_file, load_dinov2
-from vidstyle.ops.filters import joint_bilateral_filter
+from vidstyle.ops.guided import joint_bilateral_filter
 from vidstyle.ops.resize import resize
 from vidstyle.types import to_float
 
@@ -76,7 +77,7 @@ def test_blank_frame_of_any_size_shows_nobody(size, color):
 
 def test_bilateral_filter_averages_only_on_each_side_of_an_edge():
     values, guide = np.float32([[0, 3, 6, 30, 60], [0, 0, 0, 1, 1]])[:, None, :, None]
-    result = joint_bilateral_filter(values, guide, (-1, 0, 1), sigma=0.1)
+    result = call_on_arrays(joint_bilateral_filter, values, guide, (-1, 0, 1), sigma=0.1)
     np.testing.assert_allclose(result.ravel(), [1, 3, 4.5, 45, 50], rtol=1e-5)
 
 
@@ -90,7 +91,8 @@ def test_backbone_equals_the_model_of_transformers(size):
     reference = transformers.Dinov2Model.from_pretrained(directory).requires_grad_(False)
     image = torch.randn(1, 3, *size, generator=torch.Generator().manual_seed(0))
     tokens = reference.embeddings(image)
-    for block, output in zip(reference.encoder.layer, load_dinov2(12)(image), strict=True):
+    network = load_dinov2(12, torch.float32, image.device)
+    for block, output in zip(reference.encoder.layer, network(image), strict=True):
         tokens = block(tokens)
         torch.testing.assert_close(output.flatten(2).mT, tokens[:, 1:], rtol=1e-4, atol=1e-3)
 
@@ -103,7 +105,7 @@ def test_script_fits_a_probe_that_finds_what_was_labelled(monkeypatch):
     examples = [(read_photo(OTHER_FACE), labels)]
     assert fitting.score_probe(examples)["recall of skin"][0] == 0
     probe = fitting.fit_probe(2 * examples, [(read_photo(SAMPLES / "photo.jpg"), 0 * labels)])
-    monkeypatch.setattr("vidstyle.subjects.people._load_probe", lambda: probe)
+    monkeypatch.setattr("vidstyle.subjects.people._load_probe", lambda _: probe)
     for figure in "recall of skin", "precision of skin":
         assert np.divide(*fitting.score_probe(examples)[figure]) > 0.75
 

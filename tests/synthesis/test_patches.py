@@ -11,8 +11,8 @@ from tests.nst.helpers import stripes
 from vidstyle.config.settings import Settings
 from vidstyle.media.images import read_style
 from vidstyle.ops.contours import contour_angles
-from vidstyle.ops.convert import to_array, to_tensor
-from vidstyle.ops.resize import resize
+from vidstyle.ops.convert import to_tensor
+from vidstyle.ops.resize import resize, size_of
 from vidstyle.synthesis.patches import PatchSearch, match_patches
 from vidstyle.synthesis.scaled_style import ScaledStyle
 
@@ -20,8 +20,8 @@ UNIFORM_WEIGHTS = torch.ones(1, 1, 1, 1)
 
 
 def match(image, style, style_weights, patch_size, **search):
-    angles = contour_angles(to_array(image, np.float32))
-    scaled = ScaledStyle(style, angles.shape, Settings())
+    angles = contour_angles(image)
+    scaled = ScaledStyle(style, size_of(image), Settings(), image.device)
     return match_patches(
         image,
         angles,

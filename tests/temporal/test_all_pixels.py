@@ -18,6 +18,7 @@ from vidstyle.media.images import read_style
 from vidstyle.nst.losses import gram, gram_loss
 from vidstyle.nst.terms import TERMS
 from vidstyle.ops.convert import to_tensor
+from vidstyle.ops.dispatch import view_array
 from vidstyle.ops.resize import resize
 from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
 from vidstyle.temporal import propagation
@@ -109,8 +110,8 @@ def test_previous_frame_has_two_thirds_of_the_warm_start(monkeypatch):
     stylize_frame = propagation.stylize_frame
 
     def fill(canvas, value):
-        pixels = canvas.pixels.copy()
-        pixels[..., :3] = value
+        pixels = canvas.pixels.clone()
+        pixels[:, :3] = value
         return canvas._replace(pixels=pixels)
 
     def stylize_marked(frame, previous, keyframes, *arguments):
@@ -122,10 +123,10 @@ def test_previous_frame_has_two_thirds_of_the_warm_start(monkeypatch):
     with patch.object(FrameOptimizer, "optimize_frame", side_effect=lambda *args: args[1]) as spy:
         stack_images(make_engine(keyframe_interval=1).stylize_shot(to_frames(images)))
     calls = [call.args for call in spy.call_args_list]
-    assert [frame.source.index for frame, *_ in calls] == [1, 3, 4]
+    assert [frame.analysis.source.index for frame, *_ in calls] == [1, 3, 4]
     for _, _, start, *_ in calls:
         assert start.update.all()
-        assert np.median(start.image) == pytest.approx(170, abs=1)
+        assert 255 * np.median(view_array(start.image)) == pytest.approx(170, abs=1)
 
 
 @pytest.mark.slow

@@ -13,6 +13,7 @@ from vidstyle.engine import Engine
 from vidstyle.media.images import read_style
 from vidstyle.nst import style_bank
 from vidstyle.nst.terms import TERMS
+from vidstyle.ops.dispatch import view_array, view_tensor
 from vidstyle.ops.resize import resize
 from vidstyle.shots.scan import scan_uncut
 from vidstyle.temporal.driver import EndKeyframe, SegmentBounds
@@ -148,7 +149,7 @@ def test_keyframe_interval_of_one_searches_for_people_only_in_keyframes():
     method = FrameOptimizer.find_people
     with patch.object(FrameOptimizer, "find_people", autospec=True, side_effect=method) as spy:
         stack_images(make_engine(keyframe_interval=1).stylize_shot(film_pan(range(5))))
-    assert [call.args[1].source.index for call in spy.call_args_list] == [0, 4]
+    assert [call.args[1].analysis.source.index for call in spy.call_args_list] == [0, 4]
 
 
 @pytest.mark.slow
@@ -161,7 +162,7 @@ def test_full_width_holds_for_the_steps_on_all_pixels(interval, prunes):
 
 
 def test_pixels_that_no_keyframe_shows_have_no_support():
-    keyframe = Reference(None, np.float32([[1, 0.7, 0, 1]]), None, weight=1.5)
-    previous = Reference(None, np.float32([[1, 0.7, 1, 0]]), None, weight=1)
-    support = measure_support([keyframe], [keyframe, previous])
+    keyframe = Reference(None, view_tensor(np.float32([[1, 0.7, 0, 1]])), None, weight=1.5)
+    previous = Reference(None, view_tensor(np.float32([[1, 0.7, 1, 0]])), None, weight=1)
+    support = view_array(measure_support([keyframe], [keyframe, previous]))
     assert support[0] == pytest.approx([1, 1, 0, 1], abs=1e-4)

@@ -23,6 +23,7 @@ from tests.helpers import (
 )
 from tests.scenes import Scene
 from vidstyle.config.settings import Settings
+from vidstyle.ops.dispatch import view_array
 from vidstyle.ops.warp import oversample
 from vidstyle.shots.scan import scan_uncut
 from vidstyle.temporal.driver import EndKeyframe, SegmentBounds
@@ -69,7 +70,7 @@ def test_keyframe_after_an_interval_of_one_frame_leaves_a_fast_subject_out() -> 
     images = [PANORAMA[:, :96].copy() for _ in range(2)]
     images[1][16:48, 32:64] = RED
     _, last = make_engine().stylize_shot(to_frames(images))
-    assert last.checkpoint.state.keyframe.validity[24:40, 40:56].max() < 0.1
+    assert view_array(last.checkpoint.state.keyframe.validity)[24:40, 40:56].max() < 0.1
 
 
 def stylize_towards_end(images: list[Any], interval: int = 24, **arguments: Any) -> Any:

@@ -8,12 +8,12 @@ from functools import partial
 import cv2
 import numpy as np
 import pytest
+import torch
 
 from benchmarks.ageing import compare_look
 from benchmarks.styles import SAMPLES
 from tests.costs import find_renewed_pixels
 from tests.helpers import PANORAMA, make_engine, random_blocks, stack_images, to_frames
-from tests.people import find_people
 from tests.temporal.portraits import (
     CALIBRATION_PORTRAIT,
     FACE,
@@ -27,9 +27,11 @@ from vidstyle.engine import Engine
 from vidstyle.media.images import read_style
 from vidstyle.nst.levels import OPTIMIZERS
 from vidstyle.nst.terms import TERMS
+from vidstyle.ops.dispatch import view_array
 from vidstyle.ops.filters import band_pass
 from vidstyle.ops.resize import resize
 from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
+from vidstyle.subjects.people import find_people
 from vidstyle.temporal.driver import Checkpoint, SegmentBounds
 from vidstyle.temporal.restart import choose_restart
 from vidstyle.types import People
@@ -38,6 +40,10 @@ from vidstyle.types import People
 @pytest.fixture(params=[OTHER_PORTRAIT, CALIBRATION_PORTRAIT], ids=["other", "calibration"])
 def film_speaker(request):
     return partial(film_portrait, request.param)
+
+
+def read_keyframe(result):
+    return view_array(result.checkpoint.state.keyframe.canvas.to_image())
 
 
 def measure_strokes(image, region):
@@ -63,7 +69,7 @@ def test_many_steps_do_not_sharpen_a_face_from_keyframe_to_keyframe(film_speaker
     images = [film_speaker(abs((t + 2) % 4 - 2)) for t in range(17)]
     settings = {"keyframe_interval": 2, "iterations": 20, "temporal_weight": weight}
     results = [*stylize(images, "draft", **settings)]
-    early, late = (results[t].checkpoint.state.keyframe.canvas.to_image() for t in (4, 16))
+    early, late = (read_keyframe(results[t]) for t in (4, 16))
     assert measure_strokes(late, FACE) < 1.1 * measure_strokes(early, FACE)
 
 
@@ -76,7 +82,7 @@ def test_keyframes_change_only_pixels_that_restart(weight):
         image[24:40, 40:56] = random_blocks((t + 3) // 4, (16, 16))
     engine = make_engine(keyframe_interval=4, temporal_weight=weight, flow="none")
     results, renewed = find_renewed_pixels(engine.stylize_shot(to_frames(images)))
-    before, after = (results[t].checkpoint.state.keyframe.canvas.to_image() for t in (4, 8))
+    before, after = (read_keyframe(results[t]) for t in (4, 8))
     has_changed = (before != after).any(axis=2)
     assert has_changed[24:40, 40:56].mean() > 0.9
     assert (renewed[5][has_changed] == 1).all()
@@ -193,7 +199,7 @@ def test_wall_gets_full_strokes_once_the_person_has_left(portrait, rounding, mon
     trail = np.s_[78:94, 45:100]
     assert measure_strokes(video[-1], trail) > 0.5 * measure_strokes(still, trail)
     # The wall restarts only once. In the top rows, an earlier change is still dying away.
-    assert [restart.region[:, :40].max() for restart in restarts[-2:]] == [0, 0]
+    assert [view_array(restart.region)[:, :40].max() for restart in restarts[-2:]] == [0, 0]
     wall = video[24:, 8:, :35]  # `restore_variance` reaches five columns into the resting wall
     assert np.ptp(wall, axis=0).max() <= 1  # on some CPUs, one pixel settles a frame later
     assert np.ptp(wall[1:], axis=0).max() <= rounding
@@ -209,7 +215,7 @@ def test_face_that_the_detector_misses_does_not_restart_as_background(
     film_speaker, monkeypatch, channels, missed_cells
 ):
     def miss_on_the_left(*arguments):
-        masks = np.array(find_people(*arguments))
+        masks = torch.stack(find_people(*arguments))
         masks[..., : 16 * missed_cells] = 0
         return People(*masks)
 
@@ -233,10 +239,11 @@ def test_grey_face_behind_a_cup_stays_protected(film_speaker, monkeypatch):
     next(results)
     monkeypatch.setattr(
         "vidstyle.engine.find_people",
-        lambda frame, *_: People(*np.zeros((3, *frame.shape[:2]), np.float32)),
+        lambda frame, *_: People(*torch.zeros(3, 1, 1, *frame.shape[2:])),
     )
     *_, last = results
-    assert last.checkpoint.state.keyframe.canvas.people.skin[40:50, 50:78].mean() > 0.9
+    skin = view_array(last.checkpoint.state.keyframe.canvas.people.skin)
+    assert skin[40:50, 50:78].mean() > 0.9
 
 
 @pytest.mark.slow

@@ -12,6 +12,8 @@ from tests.helpers import PANORAMA, RED, STYLE, make_engine, panning, stack_imag
 from tests.pipeline.helpers import fast_keywords, read_stack, write_png
 from vidstyle import Stylizer, UsageError, blocks, stylize
 from vidstyle.config.settings import Settings
+from vidstyle.ops.convert import map_tensors
+from vidstyle.ops.dispatch import view_array
 from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
 from vidstyle.temporal.driver import Checkpoint, SegmentBounds
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
@@ -41,7 +43,8 @@ def record_calls(images, paintings=None, **settings):
     optimize = FrameOptimizer.optimize
     with patch.object(FrameOptimizer, "optimize", autospec=True, side_effect=optimize) as spy:
         stack_images(engine.stylize_shot(to_frames(images), paintings=paintings))
-    return [(call.args[3].image, call.args[3].targets) for call in spy.call_args_list]
+    starts = [map_tensors(view_array, call.args[3]) for call in spy.call_args_list]
+    return [(start.image, start.targets) for start in starts]
 
 
 def test_weights_follow_equation_10():

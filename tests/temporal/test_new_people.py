@@ -5,8 +5,10 @@ from unittest.mock import Mock
 import numpy as np
 import pytest
 
+from tests.arrays import as_tensors, call_on_arrays
 from tests.temporal.masks import INSIDE_LEFT, LEFT, RIGHT, draw, make_people
 from vidstyle.flow.occlusion import SKIN_GREY_LEVELS
+from vidstyle.ops.dispatch import view_tensor
 from vidstyle.temporal.new_people import NewPeopleFinder
 
 
@@ -15,11 +17,23 @@ def detect():
     return Mock(return_value=make_people())
 
 
+def make_finder(detect, expected):
+    """Returns a finder that gets tensors from a detector that answers in arrays."""
+    return NewPeopleFinder(lambda *arguments: as_tensors(detect(*arguments)), as_tensors(expected))
+
+
+def make_content(descriptor, image=None):
+    """Returns the content of a frame. The image matters only where there is warped hair."""
+    return Mock(descriptor=view_tensor(descriptor), image=as_tensors(image))
+
+
 def follow(detect, hues, warped_skin):
     """Returns the skin in each frame of an interval, all of whose pixels are new."""
-    finder, warped = NewPeopleFinder(detect, make_people()), make_people(skin=warped_skin)
-    contents = (Mock(descriptor=np.dstack([SKIN_GREY_LEVELS * hue] * 4)) for hue in hues)
-    return [finder.find(content, warped, 1 - draw())[0].skin for content in contents]
+    finder, warped = make_finder(detect, make_people()), make_people(skin=warped_skin)
+    contents = (make_content(np.dstack([SKIN_GREY_LEVELS * hue] * 4)) for hue in hues)
+    return [
+        call_on_arrays(finder.find, content, warped, 1 - draw())[0].skin for content in contents
+    ]
 
 
 def test_thin_arm_beside_a_person_needs_no_detection(detect):
@@ -39,9 +53,10 @@ def test_brown_hair_that_outruns_the_flow_is_found_by_its_colour_without_a_detec
     strand, wall = np.s_[15:35, 60:68], np.s_[45:65, 60:68]
     image = np.where(draw(LEFT, strand)[..., None], (0.2, 0.15, 0.1), (0.6, 0.7, 0.8))
     hue = SKIN_GREY_LEVELS * draw(LEFT, strand)
-    content = Mock(image=np.uint8(255 * image), descriptor=np.dstack([hue] * 4))
+    content = make_content(image=np.uint8(255 * image), descriptor=np.dstack([hue] * 4))
     warped = make_people(hair=draw(LEFT))
-    (_, _, hair), _ = NewPeopleFinder(detect, warped).find(content, warped, draw(strand, wall))
+    finder = make_finder(detect, warped)
+    (_, _, hair), _ = call_on_arrays(finder.find, content, warped, draw(strand, wall))
     assert hair[strand].min() > 0.9
     assert hair[wall][:, 1:].max() < 0.1
     detect.assert_not_called()
@@ -88,11 +103,11 @@ def test_person_before_a_wooden_wall_is_searched_once(detect):
 
 def test_search_for_an_expected_head_goes_on_and_renews_all_its_hair(detect):
     head = make_people(hair=draw(LEFT))
-    finder, new = NewPeopleFinder(detect, head), draw(np.s_[:, 50:60])
-    content = Mock(descriptor=np.dstack([SKIN_GREY_LEVELS * draw(LEFT)] * 4))
+    finder, new = make_finder(detect, head), draw(np.s_[:, 50:60])
+    content = make_content(np.dstack([SKIN_GREY_LEVELS * draw(LEFT)] * 4))
     detect.side_effect = make_people(), head
-    finder.find(content, make_people(), new)
-    people, missed = finder.find(content, make_people(), new)
+    call_on_arrays(finder.find, content, make_people(), new)
+    people, missed = call_on_arrays(finder.find, content, make_people(), new)
     np.testing.assert_array_equal(people.hair, head.hair)
     assert missed[LEFT].mean() > 0.95
 
@@ -101,10 +116,10 @@ def test_head_that_is_in_view_already_is_not_awaited(detect):
     """The hair is too small to follow by its colour, and a brown dog raises the doubt."""
     head, dog = make_people(hair=draw(np.s_[8:16, 4:12])), draw(np.s_[30:, 40:])
     image = np.full((*dog.shape, 3), 128, np.uint8)
-    content = Mock(image=image, descriptor=np.dstack([SKIN_GREY_LEVELS * dog] * 4))
-    finder = NewPeopleFinder(detect, head)
+    content = make_content(image=image, descriptor=np.dstack([SKIN_GREY_LEVELS * dog] * 4))
+    finder = make_finder(detect, head)
     for _ in range(3):
-        finder.find(content, head, dog)
+        call_on_arrays(finder.find, content, head, dog)
     assert detect.call_count == 1
 
 
@@ -115,7 +130,8 @@ def test_coat_that_the_warp_drags_hair_over_is_no_hair(detect):
         make_people(hair=draw(head)),
     )
     image = np.float32(np.dstack([0.7 - 0.65 * warped.hair] * 3))
-    content = Mock(image=np.uint8(255 * image), descriptor=np.dstack([255 * draw()] * 4))
-    (_, _, hair), _ = NewPeopleFinder(detect, warped).find(content, warped, draw(np.s_[30:]))
+    content = make_content(image=np.uint8(255 * image), descriptor=np.dstack([255 * draw()] * 4))
+    finder = make_finder(detect, warped)
+    (_, _, hair), _ = call_on_arrays(finder.find, content, warped, draw(np.s_[30:]))
     assert hair[head].min() > 0.9
     assert hair[coat].max() < 0.1

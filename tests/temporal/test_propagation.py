@@ -6,6 +6,7 @@ import pytest
 
 from benchmarks.metrics import measure
 from benchmarks.styles import SAMPLES
+from tests.arrays import call_on_arrays
 from tests.costs import find_renewed_pixels, measure_costs
 from tests.helpers import (
     PANORAMA,
@@ -20,6 +21,7 @@ from tests.scenes import Scene
 from vidstyle import Stylizer
 from vidstyle.flow.occlusion import select_flow
 from vidstyle.ops.contours import smooth_along_contours
+from vidstyle.ops.warp import fit_camera_motion
 from vidstyle.temporal import propagation
 
 
@@ -175,7 +177,8 @@ def test_camera_motion_replaces_a_flow_that_an_object_has_dragged() -> None:
     scene = np.dstack([PANORAMA, PANORAMA[..., 0]]).astype(np.float32)
     flow = np.full((64, 96, 2), (3, 0), np.float32)
     flow[20:44, 30:54] = -9, 6
-    selected, _ = select_flow(scene[:, 3:99], scene[:, :96], flow, is_static=False)
+    camera = fit_camera_motion(flow)
+    selected, _ = call_on_arrays(select_flow, scene[:, 3:99], scene[:, :96], flow, camera)
     assert np.abs(selected - (3, 0)).max() < 0.1
 
 
@@ -183,7 +186,7 @@ def test_contour_smoothing_removes_crust_and_keeps_the_edge() -> None:
     content = np.full((64, 32, 3), 0.3, np.float32)
     content[:, 16:] = 0.7
     crust = np.random.default_rng(0).normal(0, 0.05, content.shape).astype(np.float32)
-    edge = smooth_along_contours(content + crust, content)[:, 15:17]
+    edge = call_on_arrays(smooth_along_contours, content + crust, content)[:, 15:17]
     assert np.diff(edge, axis=0).std() < 0.5 * np.diff(crust, axis=0).std()
     assert np.diff(edge, axis=1).mean() > 0.38
 
@@ -194,8 +197,8 @@ def test_previous_frame_is_part_of_the_warm_start(monkeypatch):
 
     def add_mark(frame, *arguments):
         result = stylize_frame(frame, *arguments)
-        if frame.source.index == 1:
-            result.pixels[24:40, 40:56, :3] = 255
+        if frame.analysis.source.index == 1:
+            result.pixels[0, :3, 24:40, 40:56] = 255
         return result
 
     plain = stack_images(make_engine(frame_iterations=0).stylize_shot(frames))

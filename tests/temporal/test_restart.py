@@ -3,6 +3,7 @@
 import numpy as np
 import pytest
 
+from tests.arrays import call_on_arrays
 from tests.temporal.masks import INSIDE_LEFT, LEFT, RIGHT, draw, make_people
 from vidstyle.temporal.restart import choose_restart, surround_mask
 
@@ -12,12 +13,12 @@ def choose(**masks):
     flow = np.dstack([masks.pop("moving", draw()), draw()])
     people = make_people(skin=masks.pop("skin", draw()))
     defaults = dict.fromkeys(["new", "untracked", "surround"], draw())
-    return choose_restart(flow=flow, people=people, **defaults | masks)
+    return call_on_arrays(choose_restart, flow=flow, people=people, **defaults | masks)
 
 
 PERSON = {
     "skin": draw(LEFT),
-    "surround": surround_mask(make_people(faces=draw(LEFT), skin=draw(LEFT))),
+    "surround": call_on_arrays(surround_mask, make_people(faces=draw(LEFT), skin=draw(LEFT))),
 }
 
 
@@ -63,7 +64,7 @@ def test_person_whose_face_is_missed_does_not_restart_as_background():
 
 
 def test_hair_that_is_missed_does_not_restart_as_background():
-    surround = surround_mask(make_people(hair=draw(LEFT)))
+    surround = call_on_arrays(surround_mask, make_people(hair=draw(LEFT)))
     assert surround[40, 66] == 1
     assert not choose(surround=surround).region[LEFT].any()
 

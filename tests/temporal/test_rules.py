@@ -15,6 +15,7 @@ from vidstyle.color.skin_tone import SkinLimits, restore_skin_tone
 from vidstyle.color.transfer import _boost_detail
 from vidstyle.media.images import read_style
 from vidstyle.nst.levels import _remove_blotches
+from vidstyle.ops.dispatch import view_array
 from vidstyle.ops.resize import resize
 from vidstyle.temporal.canvas import Map
 from vidstyle.types import People
@@ -60,7 +61,8 @@ def test_object_without_edges_gets_its_own_strokes():
 def test_warps_wear_the_strokes_even_without_a_zoom():
     images = [PANORAMA[:, 2 * t :][:, :96] for t in range(9)]
     *_, last = make_engine(keyframe_interval=2).stylize_shot(to_frames(images))
-    assert np.median(last.checkpoint.state.keyframe.canvas.maps[Map.LOG_MAGNIFICATION]) > 0.01
+    canvas = last.checkpoint.state.keyframe.canvas
+    assert np.median(view_array(canvas.get(Map.LOG_MAGNIFICATION))) > 0.01
 
 
 def extract_fine_detail(image):

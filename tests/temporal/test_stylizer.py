@@ -124,7 +124,7 @@ def test_slow_zoom_is_no_static_camera(zoom_per_frame: float, is_static: bool) -
         images[-1][:4, :4] = 255 * (index % 2)  # so that no frame is a repetition
     with patch("vidstyle.temporal.warm_start.select_flow", wraps=select_flow) as select:
         stack_images(make_engine().stylize_shot(to_frames(images)))
-    assert {call.args[3] for call in select.call_args_list} == {is_static}
+    assert {call.args[3] is None for call in select.call_args_list} == {is_static}
 
 
 @pytest.mark.slow

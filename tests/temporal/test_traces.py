@@ -10,6 +10,7 @@ from benchmarks.styles import SAMPLES
 from tests.helpers import make_engine, random_blocks, stack_images, to_frames
 from vidstyle import Stylizer
 from vidstyle.media.images import read_style
+from vidstyle.ops.dispatch import view_array, view_tensor
 from vidstyle.ops.resize import resize
 from vidstyle.temporal.detail import extract_detail
 from vidstyle.temporal.restart import find_traces
@@ -22,8 +23,8 @@ def draw_step(column, height, noise=0.0):
     descriptor = np.full((48, 96, 4), 0.3, np.float32)
     descriptor[:, column:, :3] += height
     descriptor += noise
-    detail = extract_detail(np.uint8(255 * descriptor[..., :3]), 1, (48, 96))
-    return Mock(descriptor=255 * descriptor, detail=detail)
+    detail = extract_detail(view_tensor(np.uint8(255 * descriptor[..., :3])), 1, (48, 96))
+    return Mock(descriptor=view_tensor(255 * descriptor), detail=detail)
 
 
 @pytest.mark.parametrize(
@@ -32,7 +33,7 @@ def draw_step(column, height, noise=0.0):
     ids=["gone", "faded", "dimmed", "missed by the flow", "moved"],
 )
 def test_surroundings_of_an_edge_restart_once_the_edge_has_gone(column, height, has_trace):
-    traces = find_traces(draw_step(40, 0.4), draw_step(column, height))
+    traces = view_array(find_traces(draw_step(40, 0.4), draw_step(column, height)))
     assert (traces[:, 32:48] == has_trace).all()
     assert not traces[:, :20].any()
 
