@@ -35,9 +35,10 @@ from vidstyle import Stylizer
 from vidstyle.config.settings import Settings
 from vidstyle.media.images import write_image
 from vidstyle.media.source import open_source
+from vidstyle.ops.convert import to_tensor
+from vidstyle.ops.dispatch import view_array
 from vidstyle.ops.filters import band_pass
 from vidstyle.subjects.people import find_people
-from vidstyle.types import to_float
 
 DETAIL_SIGMAS_PX = 0.5, 2
 """Standard deviations of the band-pass filter that extracts strokes and artefacts, in pixels."""
@@ -75,7 +76,7 @@ def compare_look(
 
 def describe_frame(source: np.ndarray, result: np.ndarray, still: np.ndarray) -> str:
     """Returns the figures of a frame's faces and of the rest of the frame, as a line of text."""
-    is_face = find_people(to_float(source)).faces > 0.5
+    is_face = view_array(find_people(to_tensor(source)).faces) > 0.5
     face, rest = (compare_look(source, result, still, region) for region in (is_face, ~is_face))
     return (
         f"face: likeness {face.likeness:.2f}, lines {face.lines:.2f}, strokes {face.strokes:.2f}; "

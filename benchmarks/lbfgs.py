@@ -37,10 +37,10 @@ class RecordedObjective(Objective):
         super().__init__(network, LAYERS, {"total": (1.0, loss)})
         self.history: list[float] = []
 
-    def __call__(self, image: torch.Tensor) -> tuple[float, torch.Tensor]:
+    def __call__(self, image: torch.Tensor) -> tuple[torch.Tensor, torch.Tensor]:
         """Returns the loss and its gradient."""
         loss, gradient = super().__call__(image)
-        self.history.append(loss)
+        self.history.append(float(loss))
         return loss, gradient
 
 
@@ -52,7 +52,7 @@ def torch_lbfgs(objective: Objective, start: torch.Tensor, steps: int, search: s
     def evaluate() -> float:
         loss, gradient = objective(image)
         image.grad = gradient.contiguous()
-        return loss
+        return float(loss)
 
     optimizer.step(evaluate)  # type: ignore[no-untyped-call, unused-ignore]
 

@@ -39,6 +39,7 @@ def run_method(frames: list[Frame], name: str) -> tuple[list[np.ndarray], float,
     from vidstyle import Stylizer
     from vidstyle.nst.schedule import plan_frame
     from vidstyle.nst.terms import TERMS
+    from vidstyle.ops.dispatch import view_array
     from vidstyle.temporal.frame_optimizer import FrameOptimizer
 
     stylize, optimize = FrameOptimizer.stylize, FrameOptimizer.optimize
@@ -46,18 +47,18 @@ def run_method(frames: list[Frame], name: str) -> tuple[list[np.ndarray], float,
     is_optimized = [False] * len(frames)  # a mask for each; a keyframe is optimised twice
 
     def record_stylize(self, frame):
-        is_optimized[frame.source.index] = True
+        is_optimized[frame.analysis.source.index] = True
         return stylize(self, frame)
 
     def record_optimize(self, frame, warped, start, plan, people):
         schedule = plan(self.context.settings, frame.size)
         if any(level.steps for level in schedule.coarse + schedule.fine):
-            is_optimized[frame.source.index] |= start.update > 0
+            is_optimized[frame.analysis.source.index] |= view_array(start.update) > 0
         return optimize(self, frame, warped, start, plan, people)
 
     def record_frame(self, frame, initial, start, content):
         if plan_frame(self.context.settings, frame.size).steps:
-            is_optimized[frame.source.index] |= start.update > 0
+            is_optimized[frame.analysis.source.index] |= view_array(start.update) > 0
         return optimize_frame(self, frame, initial, start, content)
 
     stylizer = Stylizer(SAMPLES / "styles" / "auvers.jpg", model="vgg16", **METHODS[name])

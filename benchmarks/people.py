@@ -24,6 +24,8 @@ from torch.nn import functional
 from tqdm import tqdm
 
 from vidstyle.networks.dinov2 import PATCH_PX
+from vidstyle.ops.convert import to_tensor
+from vidstyle.ops.dispatch import view_array
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.subjects.people import (
     CELLS_PER_PATCH,
@@ -32,7 +34,7 @@ from vidstyle.subjects.people import (
     find_people,
     prepare_image,
 )
-from vidstyle.types import to_float
+from vidstyle.types import People, to_float
 
 OTHER, SKIN, FACE, HAIR, UNKNOWN = 0, 1, 2, 3, 255
 """The values of the labels."""
@@ -139,7 +141,7 @@ def sample_patches(
     for photo, all_labels in examples:
         for region, patch_count in sample_views(all_labels, random):
             patch_px = math.sqrt(all_labels[region].size / patch_count)
-            image = prepare_image(degrade(photo[region], random), patch_px)
+            image = prepare_image(to_tensor(degrade(photo[region], random)), patch_px)
             labels = resize(all_labels[region], size_of(image), "nearest")
             positive, negative = zip(*weight_outputs(labels, shows_animals), strict=True)
             features = extract_features(image)[0].flatten(1).T
@@ -171,11 +173,16 @@ def fit_probe(people: Iterable[Example], animals: Iterable[Example]) -> dict[str
     return {"weight": kernels[..., None, None], "bias": bias.detach() - kernels @ mean}
 
 
+def find_masks(photo: np.ndarray) -> People[np.ndarray]:
+    """Returns the masks, each (H, W), of the people in a photo."""
+    return find_people(to_tensor(photo)).transform(view_array)
+
+
 def score_probe(examples: Iterable[Example]) -> dict[str, np.ndarray]:
     """Returns the hits and the total of each figure. A part is found if half of it is covered."""
     counts = defaultdict(lambda: np.zeros(2, int))
     for photo, labels in examples:
-        faces, skin, hair = (mask > 0.5 for mask in find_people(photo))
+        faces, skin, hair = (mask > 0.5 for mask in find_masks(photo))
         if not labels.any():
             counts["skin or hair in photos without people"] += (skin | hair).sum(), skin.size
             continue
@@ -200,7 +207,7 @@ def score_probe(examples: Iterable[Example]) -> dict[str, np.ndarray]:
 
 def count_mistaken_animals(animals: Iterable[Example]) -> np.ndarray:
     """Returns the number of photos of animals with skin or hair, and the number of photos."""
-    masks = (find_people(photo).skin_and_hair > 0.5 for photo, _ in animals)
+    masks = (find_masks(photo).skin_and_hair > 0.5 for photo, _ in animals)
     fractions = np.array([mask.mean() for mask in masks])
     return np.array([(fractions > MAX_ANIMAL_MASK_FRACTION).sum(), len(fractions)])
 
