@@ -36,11 +36,11 @@ def test_result_matches_golden_file(name):
 @pytest.mark.slow
 def test_golden_video_needs_the_steps_after_its_first_frame(monkeypatch):
     """The first frame has one coarse and one fine pyramid level."""
-    optimizers = iter([lbfgs, lbfgs])
+    keeps_steps = iter([True, True])
 
     def optimize(objective, image, *options):
-        optimizer = next(optimizers, None)
-        return optimizer(objective, image, *options) if optimizer else image
+        result = lbfgs(objective, image, *options)  # an optimiser has to report its steps
+        return result if next(keeps_steps, False) else image
 
     monkeypatch.setitem(OPTIMIZERS, "lbfgs", optimize)
     name = "video_starry-night"
