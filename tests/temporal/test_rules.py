@@ -110,7 +110,7 @@ def test_patches_leave_no_blotches_on_skin():
 def test_skin_does_not_glow_in_a_dark_style(style_level, darkens):
     skin = torch.tensor([0.8, 0.7, 0.6]).view(1, 3, 1, 1).expand(1, 3, 8, 8)
     ones = torch.ones(1, 1, 8, 8)
-    limits = SkinLimits(skin, 0 * skin + style_level)
+    limits = SkinLimits(skin, style_level)
     result = limits.apply(skin - 0.5, skin, People(ones, ones, 0 * ones))
     assert (result.mean() < 0.55) == darkens
 
