@@ -26,7 +26,7 @@ CUDA_FLAGS = {
 }
 """The attributes of `torch.backends` with which jobs run, whatever the caller has chosen."""
 _CUDA_ADVICE = "install a build of torch for your card and driver from pytorch.org/get-started"
-"""What to do if torch cannot use an NVIDIA card."""
+"""Advice for an NVIDIA card that torch cannot use."""
 
 _flag_lock, _flag_users, _flag_restorers = Lock(), set[object](), ExitStack()
 

@@ -1,4 +1,4 @@
-"""What is known about a frame before stylization, on the CPU and on the job's device."""
+"""The analysis of a frame before stylization, on the CPU and on the job's device."""
 
 from collections.abc import Callable, Iterator
 from fractions import Fraction

@@ -35,7 +35,7 @@ type _StylizerGetter = Callable[[], ImageStylizer]
 
 
 class _Measured(NamedTuple):
-    """What is measured in a frame before the measurements of the shot are known."""
+    """The measurements of a frame that do not depend on earlier frames."""
 
     frame: NormalizedFrame
     blend: StyleBlend
