@@ -52,7 +52,7 @@ def gaussian_filter(image: Tensor, sigma: float = 0, side: int = 0) -> Tensor:
 
 def box_filter(image: Tensor, side: int) -> Tensor:
     # Sums of ones are exact, so a full mask stays 1.
-    return _cast(_convolve(image, side * [1], side * [1]) / side**2, image.dtype)
+    return _cast(_convolve(image, side * [1], side * [1]).div_(side**2), image.dtype)
 
 
 def box_blur(image: Tensor, kernel_size: int) -> Tensor:
@@ -121,27 +121,32 @@ def to_convolution_layout(values: Tensor) -> Tensor:
 
 def _convolve(image: Tensor, row_taps: Sequence[float], column_taps: Sequence[float]) -> Tensor:
     """Correlates each channel with a separable filter, and returns float32."""
-    planes = image.float().contiguous().view(1, -1, *size_of(image))
+    planes = _reflect(image.float().contiguous(), len(row_taps), len(column_taps))
+    planes = planes.view(1, -1, *size_of(planes))
     count = planes.shape[1]
     # With several groups, torch's own kernel runs, which unlike cuDNN never rounds to TF32.
     groups = max(count, 2)
     planes = planes.expand(1, groups, -1, -1)
-    for axis, taps in (3, row_taps), (2, column_taps):
+    for taps, shape in (row_taps, (1, -1)), (column_taps, (-1, 1)):
         if len(taps) > 1:
-            indices, weights = _plan_filter(planes.shape[axis], tuple(taps), groups, image.device)
-            weights = weights.view(groups, 1, *((1, -1) if axis == 3 else (-1, 1)))
-            planes = functional.conv2d(planes.index_select(axis, indices), weights, groups=groups)
+            weights = channel_values(groups * tuple(taps), image.device).view(groups, 1, *shape)
+            planes = functional.conv2d(planes, weights, groups=groups)
     return planes[:, :count].view(image.shape)
 
 
+def _reflect(image: Tensor, width: int, height: int) -> Tensor:
+    """Reflects an image at its border, as far as a filter of this size in pixels reaches."""
+    (top, bottom), (left, right) = (((side - 1) // 2, side // 2) for side in (height, width))
+    if bottom < image.shape[2] and right < image.shape[3]:
+        return functional.pad(image, (left, right, top, bottom), mode="reflect")
+    rows = _list_reflections(image.shape[2], top, bottom, image.device)
+    return image[:, :, rows[:, None], _list_reflections(image.shape[3], left, right, image.device)]
+
+
 @cache_constant
-def _plan_filter(
-    length: int, taps: tuple[float, ...], groups: int, device: torch.device
-) -> tuple[Tensor, Tensor]:
-    """Returns the indices that reflect an axis at its ends, and the taps for each group."""
-    indices = np.pad(np.arange(length), ((len(taps) - 1) // 2, len(taps) // 2), "reflect")
-    weights = np.array(groups * [taps], np.float32)
-    return torch.from_numpy(indices).to(device), torch.from_numpy(weights).to(device)
+def _list_reflections(length: int, before: int, after: int, device: torch.device) -> Tensor:
+    """Returns the indices that pad an axis by reflection, also beyond the axis's own length."""
+    return torch.from_numpy(np.pad(np.arange(length), (before, after), "reflect")).to(device)
 
 
 def _dilate(values: Tensor, x_radius: int, y_radius: int) -> Tensor:
@@ -150,8 +155,8 @@ def _dilate(values: Tensor, x_radius: int, y_radius: int) -> Tensor:
 
 
 def _cast(values: Tensor, dtype: torch.dtype) -> Tensor:
-    """Converts float32 values to a dtype. For uint8, they are rounded, and saturate."""
-    return values.round().clamp_(0, 255).byte() if dtype == torch.uint8 else values
+    """Converts float32 values to a dtype. For uint8, they are rounded and clamped in place."""
+    return values.round_().clamp_(0, 255).byte() if dtype == torch.uint8 else values
 
 
 # Resizing and warping -----------------------------------------------------------------------------
@@ -255,7 +260,8 @@ def _find_positions(flow: Tensor) -> Tensor:
 def _sample_at(image: Tensor, positions: Tensor, mode: str, border: str) -> Tensor:
     """Samples an image at positions, (1, h, w, 2) as (x, y) in pixels."""
     sides = channel_values(size_of(image)[::-1], image.device).flatten()
-    return functional.grid_sample(image, (2 * positions + 1) / sides - 1, mode, border, False)
+    grid = (2 * positions).add_(1).div_(sides).sub_(1)
+    return functional.grid_sample(image, grid, mode, border, False)
 
 
 def _insert_midpoints(image: Tensor) -> Tensor:
@@ -319,7 +325,12 @@ def add_weighted(
     offset: float = 0,
     as_float: bool = False,
 ) -> Tensor:
-    total = torch.add(weight * first.float(), second, alpha=second_weight).add_(offset)
+    total = (
+        first.to(torch.float32, copy=True)
+        .mul_(weight)
+        .add_(second, alpha=second_weight)
+        .add_(offset)
+    )
     return total if as_float else _cast(total, first.dtype)
 
 
@@ -333,7 +344,7 @@ def add_change(pixels: Tensor, change: Tensor) -> Tensor:
 
 def blend_images(start: Tensor, end: Tensor, alpha: Tensor) -> Tensor:
     alpha = resample(alpha, size_of(start), "bilinear")
-    return _cast(torch.lerp(start.float(), end.float(), alpha), start.dtype)
+    return _cast(start.to(alpha.dtype, copy=True).lerp_(end.float(), alpha), start.dtype)
 
 
 def _mix_channels(image: Tensor, weights: tuple[float, ...]) -> Tensor:
