@@ -225,6 +225,7 @@ def simulate(backend):
     with pytest.MonkeyPatch.context() as patch, device:
         if backend == "cuda":
             patch.setattr(threading.Thread, "run", run_on_device)
+            patch.setattr(torch.cuda, "mem_get_info", lambda _: (5e9, 6e9))
             patch.setattr(replay._Graph, "_record", record)
             patch.setattr(replay, "_is_cuda", lambda tensor: isinstance(tensor, FakeTensor))
         else:  # any use of the device by another thread fails

@@ -358,6 +358,15 @@ def test_job_sets_its_cuda_flags_and_restores_the_callers(request):
     assert read_flags() == before != CUDA_FLAGS
 
 
+def test_inherited_precision_stays_inherited(request):
+    set_flag(request, torch.backends.cuda.matmul, "fp32_precision", "none")
+    set_flag(request, torch.backends, "fp32_precision", "tf32")
+    with default_torch_state():
+        assert torch.backends.cuda.matmul.fp32_precision == "ieee"
+    torch.backends.fp32_precision = "ieee"
+    assert torch.backends.cuda.matmul.fp32_precision == "ieee"
+
+
 def test_cuda_flags_last_until_the_last_of_two_overlapping_jobs_ends():
     before, is_started, may_end = read_flags(), threading.Event(), threading.Event()
 

@@ -150,7 +150,7 @@ def _set_cuda_flags() -> Iterator[None]:
         for path, value in () if _flag_users else CUDA_FLAGS.items():
             owner, _, name = path.rpartition(".")
             backend = attrgetter(owner)(torch.backends)
-            _flag_restorers.callback(setattr, backend, name, getattr(backend, name))
+            _flag_restorers.callback(_restore_flag, backend, name, getattr(backend, name))
             setattr(backend, name, value)
         _flag_users.add(user)
     try:
@@ -160,6 +160,13 @@ def _set_cuda_flags() -> Iterator[None]:
             _flag_users.remove(user)
             if not _flag_users:
                 _flag_restorers.close()
+
+
+def _restore_flag(backend: object, name: str, value: object) -> None:
+    if name == "fp32_precision":  # a precision that was inherited must stay so
+        setattr(backend, name, "none")
+    if getattr(backend, name) != value:
+        setattr(backend, name, value)
 
 
 @contextmanager

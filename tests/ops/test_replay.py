@@ -2,7 +2,7 @@
 
 import gc
 import weakref
-from unittest.mock import Mock
+from unittest.mock import Mock, patch
 
 import pytest
 import torch
@@ -55,6 +55,21 @@ def test_call_works_if_its_graph_cannot_be_recorded(monkeypatch):
     monkeypatch.setattr(replay._Graph, "_record", Mock(side_effect=torch.OutOfMemoryError))
     function = replayable(lambda values: 2 * values)
     assert [function(fill(x)).cpu()[0, 0] for x in range(4)] == [0, 2, 4, 6]
+
+
+def count_graphs():
+    return sum(isinstance(entry, replay._Graph) for entry in replay._graphs.values())
+
+
+@pytest.mark.parametrize(("free_bytes", "expected"), [(5e9, 2), (5e8, 0)])
+def test_graphs_leave_room_on_the_card(free_bytes, expected):
+    """Each graph holds 800 bytes, as if the noise of a shot kept changing."""
+    function = replayable(lambda values, noise: values + noise)
+    with patch("torch.cuda.mem_get_info", return_value=(free_bytes, 10_000)):
+        for noise in range(10):
+            for _ in range(3):
+                assert function(fill(1, 100), noise).cpu()[0, 0] == 1 + noise
+    assert count_graphs() == expected
 
 
 @pytest.mark.slow

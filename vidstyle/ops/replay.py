@@ -23,6 +23,11 @@ _CALLS_BEFORE_REPLAY = 2
 """Number of equal calls after which a graph is recorded. Recording costs about two calls."""
 _MAX_SIGNATURES = 96
 """Number of recent kinds of calls that are remembered, with their graphs."""
+_MAX_MEMORY_FRACTION = 0.2
+"""Largest fraction of a card's memory that the arguments and results of its graphs may take."""
+_MIN_FREE_BYTES = 1e9
+"""Free memory of a card below which nothing is recorded. During a recording, torch cannot give its
+cache back, so another thread would run out of memory."""
 _MAX_PIXELS = 2_500_000
 """Largest area of an argument, in pixels. Larger tensors keep a GPU busy without a graph, which
 would hold on to their memory."""
@@ -46,6 +51,9 @@ class _Graph:
         _describe(arguments, self._inputs)
         self.device = self._inputs[0].device
         self._outputs = self._record(lambda: _run(function, arguments, self._constants))
+        tensors = [*self._inputs]
+        _describe(self._outputs, tensors)
+        self.byte_count = sum(tensor.nbytes for tensor in tensors)
 
     def replay(self, tensors: list[Tensor]) -> Any:
         """Returns the result of the call for other values of its tensors."""
@@ -99,7 +107,7 @@ def replayable[FunctionT: Callable[..., Any]](function: FunctionT) -> FunctionT:
         if entry + 1 == _CALLS_BEFORE_REPLAY:
             with _lock:
                 try:
-                    _graphs[signature] = _Graph(function, arguments)
+                    _add_graph(signature, function, arguments, tensors[0].device)
                 except RuntimeError as error:  # such as too little memory; plain calls still work
                     logger.info("cannot replay %s: %s", function.__name__, error)
         return result
@@ -132,6 +140,24 @@ def free_graphs() -> None:
     if _lock.acquire(blocking=False):  # the garbage collector may call this at any point
         _graphs.clear()
         _lock.release()
+
+
+def _add_graph(
+    signature: Hashable, function: Callable[..., Any], arguments: _Arguments, device: torch.device
+) -> None:
+    """Records a call if the card has room, and drops the oldest graphs beyond their budget."""
+    if torch.cuda.mem_get_info(device)[0] < _MIN_FREE_BYTES:
+        torch.cuda.empty_cache()
+    free_bytes, total_bytes = torch.cuda.mem_get_info(device)
+    if free_bytes < _MIN_FREE_BYTES:
+        return
+    _graphs[signature] = _Graph(function, arguments)
+    byte_count = 0
+    for key, graph in [*reversed(_graphs.items())]:
+        if isinstance(graph, _Graph) and graph.device == device:
+            byte_count += graph.byte_count
+            if byte_count > _MAX_MEMORY_FRACTION * total_bytes:
+                del _graphs[key]
 
 
 def _can_replay(tensors: list[Tensor]) -> bool:
