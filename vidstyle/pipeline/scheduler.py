@@ -60,11 +60,11 @@ _VIDEO_BYTES_PER_PIXEL = 900
 _PHOTO_BYTES_PER_PIXEL = 200
 """Peak memory of a worker, in bytes per pixel of a photo."""
 _WORKER_GPU_BASE_BYTES = 1.5e9
-"""Peak GPU memory of a worker, in bytes, without the part that grows with the frames."""
+"""Estimated peak GPU memory of a worker, in bytes, without the part that grows with the frames."""
 _VIDEO_GPU_BYTES_PER_PIXEL = 1000
-"""Peak GPU memory of a worker, in bytes per pixel of a video's render size."""
+"""Estimated peak GPU memory of a worker, in bytes per pixel of a video's render size."""
 _PHOTO_GPU_BYTES_PER_PIXEL = 200
-"""Peak GPU memory of a worker, in bytes per pixel of a photo."""
+"""Estimated peak GPU memory of a worker, in bytes per pixel of a photo."""
 
 
 class _WorkOrder(NamedTuple):
