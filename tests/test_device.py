@@ -34,6 +34,7 @@ from vidstyle.device import (
 )
 from vidstyle.engine import Engine
 from vidstyle.media.images import read_image
+from vidstyle.networks import weights
 from vidstyle.nst import optimizers
 from vidstyle.ops.assignment import assign_patches
 from vidstyle.ops.filters import box_blur
@@ -46,10 +47,14 @@ from vidstyle.temporal import propagation
 from vidstyle.temporal.driver import Checkpoint, SegmentBounds
 from vidstyle.types import Frame, to_float
 
+load_for_torch_kernels = cache(weights._load_file.__wrapped__)
+"""A cache of networks apart from the other tests', since the kernels decide the weights' layout."""
+
 
 @pytest.fixture(params=["cuda", "mps"], ids="{}-like".format)
 def simulator(request, monkeypatch):
     monkeypatch.setattr("vidstyle.ops.dispatch.uses_cpu_kernels", lambda _: False)
+    monkeypatch.setattr(weights, "_load_file", load_for_torch_kernels)
     with simulate(request.param) as device:
         yield device
 
