@@ -89,10 +89,12 @@ def replayable[FunctionT: Callable[..., Any]](function: FunctionT) -> FunctionT:
 
     @wraps(function)
     def call(*positional: Any, **keywords: Any) -> Any:
+        if _constants.get() is not None:  # the caller is replayed as a whole
+            return function(*positional, **keywords)
         tensors: list[Tensor] = []
         arguments = positional, keywords
         signature = function, _describe(arguments, tensors)
-        if _constants.get() is not None or not _can_replay(tensors):
+        if not _can_replay(tensors):
             return function(*positional, **keywords)
         with _lock:
             entry = _graphs.pop(signature, 0)

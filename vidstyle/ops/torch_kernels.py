@@ -122,16 +122,22 @@ def to_convolution_layout(values: Tensor) -> Tensor:
 def _convolve(image: Tensor, row_taps: Sequence[float], column_taps: Sequence[float]) -> Tensor:
     """Correlates each channel with a separable filter, and returns float32."""
     planes = _reflect(image.float().contiguous(), len(row_taps), len(column_taps))
-    planes = planes.view(1, -1, *size_of(planes))
-    count = planes.shape[1]
+    count = planes.shape[:2].numel()
     # With several groups, torch's own kernel runs, which unlike cuDNN never rounds to TF32.
     groups = max(count, 2)
-    planes = planes.expand(1, groups, -1, -1)
+    if planes.shape[:2] != (1, groups):
+        planes = planes.view(1, count, *size_of(planes)).expand(1, groups, -1, -1)
     for taps, shape in (row_taps, (1, -1)), (column_taps, (-1, 1)):
         if len(taps) > 1:
-            weights = channel_values(groups * tuple(taps), image.device).view(groups, 1, *shape)
+            weights = _repeat_taps(tuple(taps), (groups, 1, *shape), image.device)
             planes = functional.conv2d(planes, weights, groups=groups)
-    return planes[:, :count].view(image.shape)
+    return planes if planes.shape == image.shape else planes[:, :count].view(image.shape)
+
+
+@cache_constant
+def _repeat_taps(taps: tuple[float, ...], shape: tuple[int, ...], device: torch.device) -> Tensor:
+    """Returns the weights of a convolution that applies the same taps to each channel."""
+    return channel_values(shape[0] * taps, device).view(shape)
 
 
 def _reflect(image: Tensor, width: int, height: int) -> Tensor:
@@ -233,15 +239,12 @@ def sample(
     if mode == "lanczos":  # at twice the size, four taps lose as little detail as Lanczos's eight
         source, positions, mode = _insert_midpoints(source), 2 * positions, "mixed"
     positions = positions.movedim(1, 3)
-    if fill is not None:
-        warped = fill + _sample_at(source - fill, positions, mode, "zeros")
-    elif mode == "mixed":
-        sharp, soft = (_sample_at(source, positions, x, "border") for x in ("bicubic", "bilinear"))
-        warped = sharp.lerp_(soft, _BILINEAR_FRACTION)
-    else:
+    if fill is None:
         warped = _sample_at(source, positions, mode, "border")
+    else:
+        warped = fill + _sample_at(source - fill, positions, mode, "zeros")
     # The grid's coordinates are rounded, so a resting pixel would drift.
-    is_moved = (flow != 0).any(dim=1, keepdim=True)
+    is_moved = flow.any(dim=1, keepdim=True)
     return torch.where(is_moved, _cast(warped, values.dtype), values)
 
 
@@ -253,15 +256,27 @@ def out_of_view_mask(flow: Tensor, tolerance: float = 0.5) -> Tensor:
 
 def _find_positions(flow: Tensor) -> Tensor:
     """Returns the (x, y) at which each vector of a flow ends, (1, 2, H, W) in pixels."""
-    rows, columns = (torch.arange(side, device=flow.device) for side in size_of(flow))
-    return torch.cat([flow[:, :1] + columns, flow[:, 1:] + rows[:, None]], dim=1)
+    columns, rows = _list_coordinates(size_of(flow), flow.device)
+    return (flow + columns).add_(rows)
+
+
+@cache_constant
+def _list_coordinates(size: Size, device: torch.device) -> tuple[Tensor, Tensor]:
+    """Returns (x, 0) for each column, (1, 2, 1, W), and (0, y) for each row, (1, 2, H, 1)."""
+    rows, columns = (np.arange(side, dtype=np.float32) for side in size)
+    x, y = np.stack([columns, 0 * columns])[:, None], np.stack([0 * rows, rows])[..., None]
+    return torch.from_numpy(x[None]).to(device), torch.from_numpy(y[None]).to(device)
 
 
 def _sample_at(image: Tensor, positions: Tensor, mode: str, border: str) -> Tensor:
     """Samples an image at positions, (1, h, w, 2) as (x, y) in pixels."""
     sides = channel_values(size_of(image)[::-1], image.device).flatten()
     grid = (2 * positions).add_(1).div_(sides).sub_(1)
-    return functional.grid_sample(image, grid, mode, border, False)
+    if mode != "mixed":
+        return functional.grid_sample(image, grid, mode, border, False)
+    sharp = functional.grid_sample(image, grid, "bicubic", border, False)
+    soft = functional.grid_sample(image, grid, "bilinear", border, False)
+    return sharp.lerp_(soft, _BILINEAR_FRACTION)
 
 
 def _insert_midpoints(image: Tensor) -> Tensor:
