@@ -308,7 +308,7 @@ def test_worker_checks_the_workspace_on_its_own_machine():
     from vidstyle.pipeline import scheduler
 
     job = scheduler.Job.create("clip.mp4", [], "out.mp4", Settings.load(style_weight=0))
-    order = scheduler._WorkOrder(scheduler.prepare_job(job), scheduler.uuid4(), False, os.getcwd())
+    order = scheduler._WorkOrder(scheduler.prepare_job(job), scheduler.uuid4(), os.getcwd())
     make_symlink(WORKSPACE, "other")
     with pytest.raises(UsageError, match="is a link"):
         scheduler._run_task(order, range(2), 1)

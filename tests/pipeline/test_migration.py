@@ -110,3 +110,28 @@ def test_later_format_is_refused_and_kept(tmp_path):
     with pytest.raises(UsageError, match=r"format of vidstyle 9\.0; upgrade"):
         run("kept", tmp_path)
     assert read_frames(workspace) == frames
+
+
+@every_format
+def test_kept_workspace_stays_without_the_flag(number, tmp_path):
+    workspace = unpack("kept", tmp_path, number)
+    frames = read_frames(workspace)
+    run("kept", tmp_path, keep_workspace=False)
+    assert read_frames(workspace) == frames
+
+
+@every_format
+def test_workspace_that_was_not_kept_goes_once_its_job_is_done(number, tmp_path):
+    workspace = unpack("encoded", tmp_path, number)
+    run("encoded", tmp_path)
+    assert not workspace.exists()
+
+
+@pytest.mark.parametrize("case", ["kept", "encoded"])
+@pytest.mark.parametrize("has_other_style", [False, True])
+def test_conversion_waits_for_the_old_command(case, has_other_style, tmp_path):
+    unpack(case, tmp_path)
+    style = make_style(tmp_path / "other.png") if has_other_style else ROOT / STYLE
+    for _ in range(2):
+        run(case, tmp_path, style, style_weight=0)
+    assert not run(case, tmp_path).frames

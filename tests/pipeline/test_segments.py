@@ -79,7 +79,7 @@ def run_segments(job, segments, stop_after=None):
     for segment in segments:
         inputs = JobInputs(prepare_job(job))
         with ChunkEncoder(
-            inputs, ChunkStore(inputs.job, FrameStore(job.workspace_directory), False)
+            inputs, ChunkStore(inputs.job, FrameStore(job.workspace_directory))
         ) as encoder:
             stylize_segment(inputs, segment, encoder, Recorder(stop_after))
             encoder.finish()

@@ -119,7 +119,7 @@ def build_parser(full_help: bool = False) -> argparse.ArgumentParser:
     add_boolean("--fresh", help="discard the frames of an earlier run instead of reusing them")
     add_boolean(
         "--keep-workspace",
-        help="keep the frames, to revise single shots later",
+        help="keep the frames until --fresh, to revise single shots later",
     )
     add(
         "--workers",

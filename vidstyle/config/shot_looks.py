@@ -14,9 +14,11 @@ def choose_look(shot: range, indices: Mapping[int, int], settings: Settings) -> 
         indices: the position of an entry's look → the index of the frame that its `at` names.
 
     Raises:
-        UsageError: two entries name the shot.
+        UsageError: two entries of one settings file name the shot.
     """
     looks = [look for look, index in indices.items() if index in shot]
+    rank = max((settings.shots[look - 1].rank for look in looks), default=0)
+    looks = sorted(look for look in looks if settings.shots[look - 1].rank == rank)
     if len(looks) > 1:
         first, second = (settings.shots[look - 1].at for look in looks[:2])
         raise UsageError(

@@ -123,6 +123,8 @@ class ShotEntry:
     """The keyword and the parsed value of each setting that differs, including a preset's."""
     files: tuple[Path, ...] = dataclasses.field(default=(), compare=False, repr=False)
     """The presets and settings files that the values were read from."""
+    rank: int = dataclasses.field(default=0, repr=False)
+    """The position of the entry's settings file. In one shot, the highest rank wins."""
 
 
 _SCHEDULE_ENTRY = re.compile(r"\s*(?P<time>[0-9][0-9:.]*[sf]?)\s*:\s*(?P<path>\S.*?)\s*")

@@ -316,6 +316,7 @@ def join_chunks(
     info: MediaInfo,
     check_source: Callable[[], None] = lambda: None,
     names: Sequence[str] = (),
+    overwrite: bool = True,
 ) -> None:
     """Turns the files of all chunks into the output, and flushes the output to disk.
 
@@ -329,21 +330,30 @@ def join_chunks(
         check_source: a function that raises an error if the source has changed. The function runs
             after the audio is copied, and before a video gets its final name.
         names: the names of the frames in an image sequence. By default, those of `files`.
+        overwrite: whether to replace existing files.
 
     Raises:
         MediaError: the output cannot be written.
     """
     targets = [final_path(output, name) for name in names or [file.name for file in files]]
+
+    def check_vacant(paths: Iterable[Path]) -> None:
+        if not overwrite and (taken := next(filter(os.path.lexists, paths), None)):
+            advice = "move it away, or add --overwrite"
+            raise FileExistsError(errno.EEXIST, f"{taken.name} has appeared meanwhile; {advice}")
+
     try:
         if output_kind(output) == "video":
             with atomic_write(targets[0]) as temporary:
                 join_video_chunks(temporary, output, files, times, info)
                 flush_to_disk(temporary)
                 check_source()
+                check_vacant(targets[:1])
         else:
-            for file, target in zip(files, targets, strict=True):
-                if file.exists():
-                    _move_file(file, target)
+            moves = {to: file for file, to in zip(files, targets, strict=True) if file.exists()}
+            check_vacant(moves)
+            for target, file in moves.items():
+                _move_file(file, target)
         flush_to_disk(targets[0].parent)
     except (OSError, MediaError) as error:
         cause = error.__cause__ or error

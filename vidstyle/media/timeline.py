@@ -22,6 +22,8 @@ _TIMESTAMP_TOLERANCE_SECONDS = Fraction(1, 1000)
 
 Many containers and phones round timestamps to milliseconds.
 """
+_MAX_EQUAL_ROUNDED_STEPS = 4
+"""Most equal steps in a row between the timestamps of a usual rate that milliseconds must round."""
 _MAX_JITTER_SECONDS = Fraction(1, 20)
 """Largest offset of a frame from a constant rate that counts as jitter, however low the rate is.
 Viewers begin to notice when sound and picture are about this far apart."""
@@ -192,6 +194,17 @@ def has_variable_rate(times: Sequence[Fraction], rate: Fraction) -> bool:
     tolerance = min(1 / rate, _MAX_JITTER_SECONDS)
     offsets = (time - times[0] - number / rate for number, time in enumerate(times))
     return any(abs(offset) > tolerance for offset in offsets)
+
+
+def undo_rounding(times: Sequence[Fraction], rate: Fraction) -> Sequence[Fraction]:
+    """Returns the times of some frames as they would be if the rest of the video were regular.
+
+    Args:
+        rate: the video's nominal frames per second, which one irregular timestamp can falsify.
+    """
+    steps = {later - earlier for earlier, later in pairwise(times)}
+    is_exact = len(times) > _MAX_EQUAL_ROUNDED_STEPS + 1 or any(1000 * step % 1 for step in steps)
+    return times if len(steps) == 1 and is_exact else snap_to_frame_rate(times, rate)
 
 
 def snap_to_frame_rate(times: Sequence[Fraction], rate: Fraction) -> Sequence[Fraction]:

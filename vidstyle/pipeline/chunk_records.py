@@ -43,6 +43,11 @@ class ChunkRecord(NamedTuple):
     digests: dict[str, str]
     """The SHA-256 digest of each of the chunk's files, by file name."""
 
+    def list_pieces(self) -> list[tuple[str, range]]:
+        """Returns the key of each shot in the chunk, and the positions of its frames there."""
+        pieces = re.findall(r"(\w+):(\d{1,7})\+(\d{1,7})", str(self.settings.get(_PIECES_NAME)))
+        return [(key, range(int(first), int(first) + int(count))) for key, first, count in pieces]
+
     def to_json(self) -> str:
         """Returns the record as JSON text, with a checksum that reveals damage to the text."""
         checksum = zlib.crc32(json.dumps(self).encode())
@@ -136,11 +141,11 @@ def divide_into_chunks(
     reused: dict[range, str] = {}
     covered: set[int] = set()
     for name, record in read_records(directory, "[0-9]{7}-[0-9]{7}-[0-9a-f]{8}").items():
-        pieces = re.findall(r"(\w+):(\d{1,7})\+(\d{1,7})", str(record.settings.get(_PIECES_NAME)))
+        pieces = record.list_pieces()
         if not (pieces and pieces[0][0] in shots):
             continue
-        first = shots[pieces[0][0]].first + int(pieces[0][1])
-        chunk = range(first, min(first + sum(int(count) for *_, count in pieces), total))
+        first = shots[pieces[0][0]].first + pieces[0][1].start
+        chunk = range(first, min(first + sum(len(part) for _, part in pieces), total))
         fits = chunk and (len(chunk) == total or not is_single) and covered.isdisjoint(chunk)
         if fits and record.settings == describe_chunk(layout, chunk):
             reused[chunk] = name

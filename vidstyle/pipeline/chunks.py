@@ -79,22 +79,18 @@ class ChunkStore:
 
     Several processes may store chunks of the job at once.
 
-    Args:
-        keep_frames: whether to keep the frames and checkpoints of encoded chunks, as
-            `--keep-workspace` does.
-
     Attributes:
         ranges: the frame indices of each chunk. An image or an animation is a single chunk.
     """
 
-    def __init__(self, job: PreparedJob, frames: FrameStore, keep_frames: bool) -> None:
+    def __init__(self, job: PreparedJob, frames: FrameStore) -> None:
         self.frames = frames
         self.ranges = [*frames.chunks]
         self._directory = frames.workspace.chunk_directory
         self._job = job
         _, source = job.open_sources()
         self._info = source.info
-        self._keep_frames = keep_frames
+        self._keep_frames = frames.layout.is_kept
         self._kind = output_kind(job.output)
         self._frame_names: list[str] = []
         if self._kind == "frames":
@@ -170,20 +166,23 @@ class ChunkStore:
             self.discard(chunk)
 
     @timed("joining")
-    def join(self, times: Sequence[Fraction]) -> None:
+    def join(self, times: Sequence[Fraction], overwrite: bool) -> None:
         """Writes the output from the chunks, which must all be encoded and intact.
 
         Args:
             times: the presentation time of each frame in the source, in seconds.
+            overwrite: whether to replace a file that has the output's name by now.
         """
         files = [file for chunk in self.ranges for file in self.list_files(chunk)]
         if self._kind == "frames":
             marker = self.frames.workspace.move_marker
             with translate_disk_errors(marker.parent), atomic_write(marker) as temporary:
                 temporary.touch()
-        check = self._job.stamps.check_all
-        join_chunks(self._job.output, files, times, self._info, check, self._frame_names)
-        if self._keep_frames:  # otherwise, the marker goes with the workspace
+        job = self._job
+        join_chunks(
+            job.output, files, times, self._info, job.stamps.check_all, self._frame_names, overwrite
+        )
+        if self._keep_frames or self.frames.layout.is_trial:  # or else it goes with the workspace
             self.frames.workspace.move_marker.unlink(missing_ok=True)
 
     def check_disk_space(self) -> None:

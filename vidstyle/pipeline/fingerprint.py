@@ -1,8 +1,8 @@
 """The fingerprint of each shot: all that decides the shot's stylized frames, and nothing else.
 
-A fingerprint has neither the shot's place nor vidstyle's version, and no setting at its default. A
-kept workspace therefore outlasts a new edit, an upgrade and new settings. To change what goes into
-a fingerprint is to change the workspace's format.
+A fingerprint has neither the shot's place nor vidstyle's version, and no setting at its value in
+`OMITTED_VALUES`. A kept workspace therefore outlasts a new edit, an upgrade and new settings. To
+change what goes into a fingerprint is to change the workspace's format.
 """
 
 import hashlib
@@ -14,8 +14,10 @@ from pathlib import Path
 
 import numpy as np
 
+from vidstyle.config.recorded import is_recorded
 from vidstyle.config.sections import FLAG_TABLE
 from vidstyle.config.settings import Look, Settings
+from vidstyle.config.values import MODELS
 from vidstyle.engine import find_palette
 from vidstyle.media.borders import crop_border
 from vidstyle.media.images import read_style
@@ -23,29 +25,38 @@ from vidstyle.media.masks import MaskSequence
 from vidstyle.media.paintings import Paintings, are_all_styles, find_lender
 from vidstyle.media.source import Source
 from vidstyle.networks.weights import weights_file
-from vidstyle.pipeline.layout import DETECTOR_NAME, StoredShot, make_key
+from vidstyle.paths import hash_file
+from vidstyle.pipeline.layout import DETECTOR_NAME, FRAMES_NAME, StoredShot, make_key
 from vidstyle.pipeline.preparation import PreparedJob
 from vidstyle.pipeline.scans import ScannedShot
 from vidstyle.pipeline.segments import closes_loop
 from vidstyle.shots.style_schedule import StyleSchedule
 
-FRAMES_NAME = "frames"
-"""Name under which a fingerprint holds the digest of the shot's input frames."""
 _FILMED_NAMES = FRAMES_NAME, "--style-schedule", "render size", "bit depth"
 """The parts of a fingerprint that matter in a shot that stays as filmed."""
 _HASHED_WEIGHTS_BYTES = 2**20
-"""Number of bytes at the start of the weights file that are hashed. Hashing the whole file would
-take a second."""
+"""Number of bytes at the start of the weights file that tell the downloads apart."""
 
 
 def hash_weights(model: str) -> str:
-    """Returns a digest of the weights that a value of `--model` names. May download them."""
+    """Returns a digest of the start of the file that a value of `--model` names. May download."""
     with weights_file(model).open("rb") as weights:
         return hashlib.sha256(weights.read(_HASHED_WEIGHTS_BYTES)).hexdigest()
 
 
+def _describe_model(aliases: dict[str, str], model: str) -> str:
+    """Returns a digest of all weights of a model. A download is verified, and never changes."""
+    start = hash_weights(model)[:16]
+    if model in MODELS:
+        return start
+    whole = hash_file(weights_file(model))[:16]
+    if aliases.get(start) == "":
+        aliases[start] = whole
+    return start if aliases.get(start) == whole else whole
+
+
 def list_look_values(settings: Settings, affects_frames: bool) -> dict[str, str]:
-    """Returns flag → value for the settings of a look that can act, and are not at their default.
+    """Returns flag → value for the settings of a look that can act, and must be recorded.
 
     Args:
         affects_frames: whether to list the settings of stylizing, or else those of finishing.
@@ -55,7 +66,7 @@ def list_look_values(settings: Settings, affects_frames: bool) -> dict[str, str]
         for keyword, info in FLAG_TABLE.items()
         if info.is_look
         and info.affects_frames == affects_frames
-        and getattr(settings, keyword) != info.default
+        and is_recorded(settings, keyword)
         and (settings.mask_count or "mask" not in info.needs)
         and keyword not in ("model", "style_blend")  # these count by their effect
     }
@@ -85,10 +96,13 @@ class Fingerprinter:
 
     Args:
         source: the job's input in the render format.
+        aliases: the workspace's `Layout.aliases`, which are completed.
     """
 
-    def __init__(self, job: PreparedJob, source: Source) -> None:
+    def __init__(self, job: PreparedJob, source: Source, aliases: dict[str, str]) -> None:
         self._job = job
+        self._aliases = aliases
+        self._describe_model = cache(partial(_describe_model, aliases))
         self._source = source
         self._looks = job.list_looks()
         self._keeps_border = cache(partial(_keeps_border, job.paintings))
@@ -97,6 +111,7 @@ class Fingerprinter:
 
     def describe_shots(self, scanned: Sequence[tuple[ScannedShot, int]]) -> list[StoredShot]:
         """Returns the fingerprints and keys of all shots, given the result of `scan_looks`."""
+        scanned = [(self._apply_alias(shot), look) for shot, look in scanned]
         masks, mask_keys = self._describe_masks([shot for shot, _ in scanned])
         render = self._job.render_format
         shots: list[StoredShot] = []
@@ -142,6 +157,10 @@ class Fingerprinter:
             repetitions[key] += 1
         return shots
 
+    def _apply_alias(self, shot: ScannedShot) -> ScannedShot:
+        is_stored = shot.unrounded_key in self._aliases
+        return shot._replace(frames_key=shot.unrounded_key) if is_stored else shot
+
     def _describe_look(self, settings: Settings) -> dict[str, str]:
         """Returns the part of a fingerprint that all shots of a look share."""
         info = self._source.info
@@ -149,7 +168,7 @@ class Fingerprinter:
         values["render size"] = f"{info.width}x{info.height}"
         values["bit depth"] = str(8 * info.bytes_per_channel)
         if settings.changes_frames(bool(self._job.paintings)):
-            values["--model"] = hash_weights(settings.model)[:16]
+            values["--model"] = self._describe_model(settings.model)
             values[DETECTOR_NAME] = self._job.resolve_detector(settings)
         if settings.init_image:
             values["--init"] = self._job.style_stamps.find_digest(settings.init_image)[:16]
@@ -182,7 +201,7 @@ class Fingerprinter:
             digests = {index: self._describe_lender(index) for index in set(lenders)}
             return {"style": make_key([digests[index] for index in lenders])}
         schedule = self._open_schedule(settings, len(styles))
-        shown, _ = schedule.select(frames)
+        shown = schedule.list_shown(frames)
         weights = [
             [round(row[style], 9) for style in shown] for row in schedule.list_weights(frames)
         ]
@@ -209,9 +228,9 @@ class Fingerprinter:
 
     def _describe_flow(self, frames: range) -> str:
         """Returns a digest of the .flo files between a shot's frames, or else of the estimator."""
-        flow = self._job.settings.flow
+        settings = self._job.settings
         if not self._flow_files:
-            return "" if flow == FLAG_TABLE["flow"].default else flow
+            return settings.flow if is_recorded(settings, "flow") else ""
         own = [
             (current - frames.start, other - frames.start, self._job.stamps.find_digest(file))
             for (current, other), file in self._flow_files.items()

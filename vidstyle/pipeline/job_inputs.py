@@ -1,14 +1,12 @@
 """Reads the input files of a job, and builds an `Engine` for each look from their contents."""
 
 import time
-from collections.abc import Collection, Generator, Iterable
+from collections.abc import Generator, Iterable
 from dataclasses import replace
-from functools import cache, cached_property, lru_cache, partial
-from itertools import pairwise
+from functools import cache, cached_property, partial
 from pathlib import Path
 from typing import Any
 
-from vidstyle.config.sections import SourceSettings
 from vidstyle.config.settings import Look, Settings
 from vidstyle.device import default_torch_state
 from vidstyle.engine import Engine, LookEngines, find_palette
@@ -16,23 +14,17 @@ from vidstyle.finisher import FrameFinisher
 from vidstyle.flow.estimators import read_flow_file
 from vidstyle.media.images import read_style
 from vidstyle.media.paintings import find_lender
-from vidstyle.media.source import Source, open_source
+from vidstyle.media.source import Source
 from vidstyle.ops.resize import resize, size_of
-from vidstyle.paths import stamp_file
 from vidstyle.pipeline.frame_store import FrameStore
+from vidstyle.pipeline.looks import find_look, share_shot
 from vidstyle.pipeline.preparation import PreparedJob
 from vidstyle.pipeline.stamps import InputStamps
 from vidstyle.pipeline.tracked_masks import open_masks
 from vidstyle.progress import StepCallback, ignore_progress
-from vidstyle.shots.cuts import split_shots
-from vidstyle.shots.letterbox import STABLE_LETTERBOX_FRAMES
 from vidstyle.shots.style_schedule import StyleSchedule
 from vidstyle.temporal.driver import StylizedFrame
-from vidstyle.types import Flow, Frame, ImageArray, MaskReader, MediaInfo, Size
-
-_CUT_SEARCH_FRAMES = 256
-"""Length of the blocks, in frames, in which a preview searches for cuts. The previews of other
-frames reuse the result of each whole block."""
+from vidstyle.types import Flow, Frame, ImageArray, MaskReader, MediaInfo
 
 
 class JobInputs:
@@ -131,7 +123,10 @@ class JobInputs:
         options: dict[str, Any] = {}
         if engine.styles and settings.outlines and settings.temporal_weight:
             if shot is None:
-                options["is_painted"] = self._find_in_shot(index, paintings) is not None
+                earlier = [other for other in paintings if other <= index]
+                neighbors = earlier[-1:] + [other for other in paintings if other > index][:1]
+                is_near = partial(share_shot, self.job, self.source, index)
+                options["is_painted"] = any(map(is_near, neighbors))
             else:
                 options["is_painted"] = any(other in shot for other in paintings)
         elif shot and paintings and settings.temporal_weight and not engine.styles:
@@ -142,23 +137,8 @@ class JobInputs:
         return replace(result, seconds=time.monotonic() - start)
 
     def find_look(self, index: int) -> int:
-        """Returns the look of a frame's shot, after a search for cuts up to the entries."""
-        located = self.source.locate_looks(self.job.settings.shots)
-        looks: dict[int | None, int] = {other: look for look, other in located.items()}
-        return looks.get(self._find_in_shot(index, sorted(located.values())), 0)
-
-    def _find_in_shot(self, index: int, others: Collection[int]) -> int | None:
-        """Returns a neighbour of a frame among ascending frame indices, if no cut lies between."""
-        earlier = [other for other in others if other <= index]
-        later = [other for other in others if other > index]
-        values = {key: getattr(self.job.settings, key) for key in SourceSettings.model_fields}
-        settings = SourceSettings.model_construct(**values)
-        version = hash((*map(stamp_file, dict.fromkeys(self.source.input_files)),)) if others else 0
-        video = self.job.source, version, settings, self.source.info.size
-        for other in earlier[-1:] + later[:1]:
-            if all(_is_uncut(*video, *part) for part in _split_span(*sorted([index, other]))):
-                return other
-        return None
+        """Returns the look of a frame's shot, after a search for cuts."""
+        return find_look(self.job, self.source, index)
 
     def finish_preview(
         self, stylized: ImageArray, frame: Frame, settings: Settings, look: int = 0
@@ -171,35 +151,6 @@ class JobInputs:
         schedule = self.open_schedule(look, self.masks)
         finisher = FrameFinisher(settings, self.job.render_format, schedule)
         return finisher.finish(resize(stylized, size_of(frame.image)), frame, frame).image
-
-
-def _split_span(first: int, last: int) -> Iterable[tuple[int, int]]:
-    """Splits a span of frames at the multiples of `_CUT_SEARCH_FRAMES`.
-
-    Returns the first and last index of each part. Consecutive parts overlap by one frame, so that
-    no cut falls between two parts.
-    """
-    block_start = first - first % _CUT_SEARCH_FRAMES
-    borders = range(block_start + _CUT_SEARCH_FRAMES, last, _CUT_SEARCH_FRAMES)
-    return pairwise([first, *borders, last])
-
-
-@lru_cache(2**12)  # the previews of other frames, styles and presets need not decode again
-def _is_uncut(
-    path: Path, _version: int, settings: SourceSettings, size: Size, first: int, last: int
-) -> bool:
-    """Returns whether two frames, given by index, share a shot. Decodes up to the next cut.
-
-    `_version` only extends the cache key, so that a changed file misses.
-    """
-    source = open_source(path, settings).downscale(max(size))
-    start = max(first - STABLE_LETTERBOX_FRAMES, 0)  # a cut depends on the frames before the cut
-    for shot in split_shots(source.frames(start)):
-        if shot.first > first:
-            break
-        if any(frame.index == last for frame in shot.frames):
-            return True
-    return False
 
 
 def _read_frame(source: Source, index: int) -> ImageArray:

@@ -3,7 +3,7 @@
 import hashlib
 import json
 from itertools import pairwise
-from typing import Annotated
+from typing import Annotated, Any
 
 from pydantic import BaseModel, Field, field_serializer
 
@@ -11,6 +11,8 @@ Key = Annotated[str, Field(pattern="^[0-9a-f]{16}$")]
 """A result of `make_key`, which is safe as a part of a file name."""
 ChunkName = Annotated[str, Field(pattern="^[0-9]{7}-[0-9]{7}-[0-9a-f]{8}$")]
 """The name of a chunk's files: the frames that the chunk first held, and a digest of its record."""
+FRAMES_NAME = "frames"
+"""Name under which a fingerprint holds the digest of the shot's input frames."""
 DETECTOR_NAME = "detector of people"
 """Name under which a fingerprint holds the `PeopleDetector` of the shot."""
 
@@ -37,7 +39,7 @@ class StoredShot(BaseModel):
     mask_keys: list[Key]
     """One digest per tracked mask, of all that decides the mask in this shot."""
     finishing: dict[str, str]
-    """The shot's settings of compositing that are not at their defaults, by flag."""
+    """The shot's settings of compositing that must be recorded, by flag."""
     breaks: list[int] = []
     """The frame indices at which the style schedule begins or ceases to show the shot as filmed."""
 
@@ -68,10 +70,23 @@ class Layout(BaseModel):
     """Indices of the frames and checkpoints that another job has saved, and may still need."""
     versions: dict[str, str] = {}
     """Key of a shot, also of an earlier job → the version of vidstyle that has begun the shot."""
+    is_kept: bool = False
+    """Whether any job has had `--keep-workspace`, so that all frames stay."""
+    is_trial: bool = False
+    """Whether the job covers a range, and the workspace holds a job with other frames."""
+    converted: frozenset[str] = frozenset()
+    """The keys and chunk names of the files of format 1 that no job has reused yet."""
+    aliases: dict[str, str] = {}
+    """The digests of frames and of weights under which 1.8.0 has stored shots. That version hashed
+    only the start of the weights, so their digest maps to that of the whole file, once known."""
 
-    @field_serializer("protected")
-    def _sort(self, indices: frozenset[int]) -> list[int]:
-        return sorted(indices)
+    @field_serializer("protected", "converted")
+    def _sort(self, items: frozenset[Any]) -> list[Any]:
+        return sorted(items)
+
+    def list_frame_digests(self) -> list[str | None]:
+        """Returns the digest of the input frames of each shot."""
+        return [shot.fingerprint.get(FRAMES_NAME) for shot in self.shots]
 
     def list_names(self) -> set[str]:
         """Returns the keys and chunk names with which the names of the job's files start."""

@@ -1,5 +1,6 @@
-"""Converts a workspace of format 1, which has one fingerprint for a whole job and no keys.
+"""Converts the workspaces of earlier releases.
 
+The layout of 1.8.0 lacks a few fields. Format 1 has one fingerprint for a whole job, and no keys.
 That job is rebuilt from its `job.json`, and its files get the names of its shots. The job that is
 running then reuses them like any others. Checkpoints are not converted, so an unfinished shot goes
 on from its last frame.
@@ -33,7 +34,7 @@ from vidstyle.pipeline.chunks import ChunkStore
 from vidstyle.pipeline.disk import list_names, read_file, translate_disk_errors, write_text
 from vidstyle.pipeline.fingerprint import hash_weights
 from vidstyle.pipeline.frame_store import FrameStore
-from vidstyle.pipeline.layout import Layout
+from vidstyle.pipeline.layout import FRAMES_NAME, Layout
 from vidstyle.pipeline.preparation import PreparedJob
 from vidstyle.pipeline.workspace import FORMAT_1_MANIFEST, Workspace, read_manifest
 
@@ -61,12 +62,13 @@ def migrate(
     """Converts the files of format 1 in a locked workspace, if there are any.
 
     The old job's input, styles and masks must be among the files of `job`. Otherwise, the old files
-    stay as they are until a job succeeds. An interrupted conversion can be repeated.
+    stay as they are for a later job. An interrupted conversion can be repeated.
 
     Args:
         lay_out: returns the layout of a job, without chunks.
     """
     manifest_file = workspace.directory / FORMAT_1_MANIFEST
+    earlier = _complete_layout(workspace)
     if not manifest_file.exists():
         return
     records = read_records(workspace.chunk_directory, _CHUNK_NAME)
@@ -80,13 +82,12 @@ def migrate(
     if layout is None or old_job is None:
         logger.warning(
             "%s: the frames of vidstyle 1.7.0 belong to another input, style, mask or painting, "
-            "and this job will replace them; to keep them, stop, and run their command once",
+            "and stay until you run their command once, or pass --fresh",
             workspace.directory,
         )
         return
-    layout.versions = workspace.read_layout().versions | {
-        shot.key: "format 1" for shot in layout.shots
-    }
+    layout.versions = earlier.versions | {shot.key: "format 1" for shot in layout.shots}
+    layout.is_kept = earlier.is_kept
     workspace.write_layout(layout)
     store = FrameStore(workspace.directory, layout)
     with translate_disk_errors(workspace.directory):
@@ -94,7 +95,30 @@ def migrate(
         for name, record in records.items():
             first, last = map(int, name.split("-"))
             _convert_chunk(old_job, store, range(first, last + 1), name, record)
+        others = earlier.list_names() - layout.list_names()
+        layout.converted = frozenset(workspace.list_work() - others)
+        workspace.write_layout(layout)
         delete_file(manifest_file)
+
+
+def _complete_layout(workspace: Workspace) -> Layout:
+    """Returns a workspace's layout, after adding what earlier releases have not recorded."""
+    layout = workspace.read_layout()
+    if "aliases" not in layout.model_fields_set:
+        fingerprints = (shot.fingerprint for shot in layout.shots)
+        digests = (values.get(name) for values in fingerprints for name in (FRAMES_NAME, "--model"))
+        layout.aliases = dict.fromkeys(filter(None, digests), "")
+    elif not (workspace.directory / FORMAT_1_MANIFEST).exists():
+        return layout
+    # Only `--keep-workspace` has left the frames of an encoded chunk.
+    saved = set(list_names(workspace.directory / "frames"))
+    for name, record in read_records(workspace.chunk_directory).items():
+        pieces = [(f"{key}-", positions) for key, positions in record.list_pieces()]
+        if re.fullmatch(_CHUNK_NAME, name):
+            pieces = [("", range(int(name[:7]), int(name[8:]) + 1))]
+        layout.is_kept |= all(f"{key}{n:07}.png" in saved for key, part in pieces for n in part)
+    workspace.write_layout(layout)
+    return layout
 
 
 def _rebuild_job(job: PreparedJob, saved: dict[str, Any], directory: Path) -> PreparedJob | None:
@@ -239,7 +263,7 @@ def _convert_chunk(
         return
     chunks = [(chunk.start, chunk.stop, name_chunk(layout, chunk))]
     converted = FrameStore(store.directory, layout.model_copy(update={"chunks": chunks}))
-    files = dict(zip(old_names, ChunkStore(job, converted, True).list_files(chunk), strict=True))
+    files = dict(zip(old_names, ChunkStore(job, converted).list_files(chunk), strict=True))
     for old_name, file in files.items():
         _move(file.with_name(old_name), file)
     digests = {file.name: record.digests[old_name] for old_name, file in files.items()}

@@ -1,20 +1,24 @@
 """Decides which frames of a job its workspace holds already. Resuming and revising are the same."""
 
 import shutil
+from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
 from vidstyle._version import __version__
 from vidstyle.media.encode import output_kind
 from vidstyle.media.images import atomic_write
+from vidstyle.networks.weights import load_vgg
 from vidstyle.pipeline.chunk_records import describe_encoding, divide_into_chunks
 from vidstyle.pipeline.chunks import ChunkStore
 from vidstyle.pipeline.disk import list_names, translate_disk_errors
-from vidstyle.pipeline.fingerprint import FRAMES_NAME, Fingerprinter, stays_as_filmed
+from vidstyle.pipeline.fingerprint import Fingerprinter, stays_as_filmed
 from vidstyle.pipeline.frame_store import FrameStore
-from vidstyle.pipeline.layout import Layout, StoredShot, make_key
+from vidstyle.pipeline.layout import FRAMES_NAME, Layout, StoredShot, make_key
 from vidstyle.pipeline.migration import migrate
 from vidstyle.pipeline.preparation import PreparedJob
 from vidstyle.pipeline.scans import make_scan_key, scan_looks
+from vidstyle.pipeline.tracked_masks import track_masks
 from vidstyle.pipeline.workspace import Workspace
 from vidstyle.progress import Progress
 from vidstyle.shots.scan import ShotScan, list_scan_settings
@@ -36,7 +40,7 @@ def plan_job(job: PreparedJob, workspace: Workspace, keep_frames: bool, progress
     Nothing is deleted but damaged files, and this same job's frames that are encoded.
 
     Args:
-        keep_frames: whether the job keeps the frames of encoded chunks, for `--keep-workspace`.
+        keep_frames: whether this job and all later ones keep the frames of encoded chunks.
 
     Raises:
         UsageError: two entries of `shots` name one shot.
@@ -44,8 +48,13 @@ def plan_job(job: PreparedJob, workspace: Workspace, keep_frames: bool, progress
     migrate(job, workspace, lambda old_job: _lay_out(old_job, workspace, progress)[1])
     earlier = workspace.read_layout()
     scans, layout = _lay_out(job, workspace, progress)
+    layout.is_kept = keep_frames = keep_frames or earlier.is_kept
+    if (job.settings.start or job.settings.end) and workspace.list_work():
+        has_other_frames = layout.list_frame_digests() != earlier.list_frame_digests()
+        layout.is_trial = earlier.is_trial or has_other_frames
     directory, is_single = workspace.chunk_directory, output_kind(job.output) == "image"
     layout.chunks = divide_into_chunks(layout, directory, is_single)
+    layout.converted = earlier.converted - layout.list_names()
     store = FrameStore(workspace.directory, layout)
 
     # A job with a mistyped flag must not use up the frames with which the right job would resume.
@@ -61,9 +70,28 @@ def plan_job(job: PreparedJob, workspace: Workspace, keep_frames: bool, progress
     workspace.write_layout(layout)
 
     _copy_repeated_shots(store)
-    chunks = ChunkStore(job, store, keep_frames)
+    chunks = ChunkStore(job, store)
     chunks.prepare()
     return Plan(scans, chunks, _summarize(store, earlier))
+
+
+def start_afresh(job: PreparedJob, progress: Progress) -> None:
+    """Empties a job's workspace, but only after all steps at which the job could be refused.
+
+    Those steps run in a temporary workspace, whose scans and masks the job then takes over.
+    """
+    workspace = Workspace(job.workspace_directory)
+    workspace.check_ownership()
+    if not workspace.directory.exists():
+        return
+    for model in {look.settings.model_file for look in job.list_looks()} - {None}:
+        load_vgg(str(model))
+    with TemporaryDirectory() as directory, Workspace(Path(directory)) as trial:
+        track_masks(job, plan_job(job, trial, False, progress).chunks.frames, progress)
+        workspace.clear()
+        with workspace, translate_disk_errors(workspace.directory):
+            for part in filter(Path.is_dir, trial.directory.iterdir()):
+                shutil.copytree(part, workspace.directory / part.name, dirs_exist_ok=True)
 
 
 def _lay_out(
@@ -71,13 +99,15 @@ def _lay_out(
 ) -> tuple[list[ShotScan], Layout]:
     """Returns the scans of a job's shots, and the job's layout without chunks."""
     source, output_source = job.open_sources()
-    fingerprinter = Fingerprinter(job, source)  # a failing download should precede the scan
+    aliases = workspace.read_layout().aliases
+    fingerprinter = Fingerprinter(job, source, aliases)  # a download may fail, so it is first
     scanned = scan_looks(job, source, workspace.directory, progress)
     kinds = {list_scan_settings(look.settings): look.settings for look in job.list_looks()}
     layout = Layout(
         shots=fingerprinter.describe_shots(scanned),
         scan_keys=[make_scan_key(job, source, settings) for settings in kinds.values()],
         encoding=describe_encoding(job, output_source),
+        aliases=aliases,
     )
     job.stamps.check_all()
     return [shot.scan for shot, _ in scanned], layout

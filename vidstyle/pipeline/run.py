@@ -58,9 +58,9 @@ def stylize(
         preset: the name of a preset, or the path of a settings file, or a list of those,
             which apply in order.
         overwrite: replace an existing output.
-        fresh: delete the workspace of an earlier run instead of reusing its shots.
+        fresh: delete the workspace of an earlier run, once this job has been accepted.
         keep_workspace: keep all stylized frames, also when the job has finished. A later job with
-            the same output then stylizes only the shots that have changed.
+            the same output then stylizes only the shots that have changed, and keeps them too.
         progress: True for a progress bar, or a `Progress` that receives the job's events.
         workers: the number of shots, or segments of long shots, to stylize in parallel: in
             processes of this machine, or on the Ray cluster that `RAY_ADDRESS` names.
@@ -103,14 +103,15 @@ def run_job(
     Args:
         follows_workers: whether `stylize_on_workers` has just run the job, and reported its reuse.
     """
-    check_job(job, overwrite or (not fresh and is_output_partly_moved(job)))
+    overwrite = overwrite or (not fresh and is_output_partly_moved(job))
+    check_job(job, overwrite)
     check_workers(workers)
     with record_stage_times(), closing(progress), ExitStack() as stack:
         progress.stage("starting")
         job = prepare_job(job, fresh)
         from vidstyle.device import default_torch_state
         from vidstyle.pipeline.job_inputs import JobInputs
-        from vidstyle.pipeline.planning import plan_job
+        from vidstyle.pipeline.planning import plan_job, start_afresh
         from vidstyle.pipeline.scheduler import on_local_device, stylize_on_workers
 
         stack.enter_context(default_torch_state())
@@ -118,7 +119,7 @@ def run_job(
         job.render_format.report_enlargement()
         workspace = Workspace(job.workspace_directory)
         if fresh:
-            workspace.clear()
+            start_afresh(inputs.job, progress)
         if workers is not None:
             [(_, error)] = stylize_on_workers([job], workers, progress, keep_workspace)
             if error is not None:
@@ -130,15 +131,14 @@ def run_job(
                     progress.report_reuse(plan.summary)
                 _complete_chunks(inputs, plan, progress)
                 progress.stage("joining the chunks")
-                plan.chunks.join(inputs.source.times)
+                plan.chunks.join(inputs.source.times, overwrite)
             except Exception:  # a half-written input causes errors of any kind
                 job.stamps.check_all()
                 raise
             try:
-                if keep_workspace:
-                    workspace.prune(plan.chunks.frames.layout.list_names())
-                else:
-                    workspace.remove()
+                layout = plan.chunks.frames.layout
+                if workspace.clean_up(layout) and not layout.is_kept:
+                    logger.warning("%s stays, since it holds another job", workspace.directory)
             except UsageError as error:
                 logger.warning("the output is complete, but the workspace stays: %s", error)
     return Path(job.output)

@@ -12,9 +12,11 @@ from vidstyle.config.sections import SourceSettings
 from vidstyle.config.settings import Settings
 from vidstyle.config.shot_looks import choose_look
 from vidstyle.media.source import Source
+from vidstyle.media.timeline import undo_rounding
 from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
 from vidstyle.pipeline.disk import read_arrays, write_arrays
 from vidstyle.pipeline.layout import make_key
+from vidstyle.pipeline.looks import locate_looks
 from vidstyle.pipeline.preparation import PreparedJob
 from vidstyle.progress import Progress
 from vidstyle.shots.cuts import split_shots
@@ -32,6 +34,8 @@ class ScannedShot(NamedTuple):
     """Digest of the decoded frames, and of their times since the start of the shot."""
     letterbox_key: str
     """Digest of each frame's letterbox, which can depend on the frames around the shot."""
+    unrounded_key: str
+    """`frames_key` with the times as the input has them, for `Layout.aliases`."""
 
 
 def scan_looks(
@@ -45,7 +49,7 @@ def scan_looks(
     Raises:
         UsageError: two entries of `shots` name one shot.
     """
-    looks, indices = job.list_looks(), source.locate_looks(job.settings.shots)
+    looks, indices = job.list_looks(), locate_looks(job, source)
     scans: dict[object, list[ScannedShot]] = {}
 
     def scan_all(settings: Settings) -> list[ScannedShot]:
@@ -65,7 +69,8 @@ def make_scan_key(job: PreparedJob, source: Source, settings: Settings) -> str:
     files = [*map(job.stamps.find_digest, dict.fromkeys(source.input_files))]
     selection = [getattr(settings, keyword) for keyword in SourceSettings.model_fields]
     frame_format = source.info.kind, source.info.size, source.info.bytes_per_channel
-    return make_key([files, selection, frame_format, list_scan_settings(settings), __version__])
+    method = list_scan_settings(settings), __version__, ScannedShot._fields
+    return make_key([files, selection, frame_format, *method])
 
 
 def scan_shots(
@@ -81,18 +86,24 @@ def scan_shots(
             yield frame
 
     def scan(frames: Iterable[Frame]) -> ScannedShot:
-        digest = hashlib.sha256()
         areas: list[object] = []
 
         def record(frame: Frame) -> Frame:
-            seconds: Fraction = frame.time - source.times[start]
-            digest.update(digests.pop(frame.index) + f"{seconds} {frame.is_still};".encode())
             area = frame.active_area
             areas.append(area != WHOLE_IMAGE and [(side.start, side.stop) for side in area])
             return frame
 
         result = scan_shot(map(record, frames), settings)
-        return ScannedShot(result, digest.hexdigest()[:16], make_key(areas) if any(areas) else "")
+        pixels = [*map(digests.pop, result.frames)]
+        times = [source.times[index] - source.times[start] for index in result.frames]
+
+        def hash_frames(times: Iterable[Fraction]) -> str:
+            texts = (f"{time} {info.kind == 'image'};".encode() for time in times)
+            data = b"".join(digest + text for digest, text in zip(pixels, texts, strict=True))
+            return hashlib.sha256(data).hexdigest()[:16]
+
+        key, letterbox = hash_frames(undo_rounding(times, info.rate)), make_key(areas)
+        return ScannedShot(result, key, letterbox if any(areas) else "", hash_frames(times))
 
     # Cuts depend on the frames before them, so a missing scan needs the video from its start.
     shots = split_shots(read_frames(), runs_ahead=True)

@@ -73,7 +73,6 @@ class _WorkOrder(NamedTuple):
     job: PreparedJob
     submission_id: UUID
     """Identifies one submission of the job, so that a worker knows when to reread the inputs."""
-    keep_workspace: bool
     working_directory: str
     """The directory to which the job's paths are relative."""
 
@@ -86,6 +85,7 @@ class _Submission:
 
     def __init__(self, job: Job, keep_workspace: bool, warnings: set[str]) -> None:
         self.job = job
+        self._keep_workspace = keep_workspace
         self._warnings = warnings
         """The workers' warnings that have been logged, shared by all jobs of a batch."""
         self.error: Exception | None = None
@@ -104,7 +104,7 @@ class _Submission:
         try:
             self.job = prepare_job(job)
             info = check_inputs(self.job)
-            self._order = _WorkOrder(_pin_models(self.job), uuid4(), keep_workspace, os.getcwd())
+            self._order = _WorkOrder(_pin_models(self.job), uuid4(), os.getcwd())
         except Exception as error:  # a corrupt input must not stop the other jobs
             self.error = error
             return
@@ -126,7 +126,7 @@ class _Submission:
             workspace = self.lock.enter_context(Workspace(job.workspace_directory))
             self.lock.callback(lambda: workers.stop(self._tasks))
             self._scans, self._chunks, self._summary = plan_job(
-                job, workspace, self._order.keep_workspace, progress
+                job, workspace, self._keep_workspace, progress
             )
             store = self._chunks.frames
             self._resumed_frames = finished = store.finished_frames()
@@ -322,7 +322,7 @@ def _run_task(order: _WorkOrder, work: Segment | range, threads: int) -> list[st
         job = on_local_device(order.job)
         if job is not order.job and resolve_device("auto").type == "cpu":
             logger.warning("a worker uses the CPU, since it lacks %s", order.job.settings.device)
-        inputs, chunks = _open_job(job, order.submission_id, order.keep_workspace)
+        inputs, chunks = _open_job(job, order.submission_id)
         with ChunkEncoder(inputs, chunks) as encoder:
             if isinstance(work, Segment):
                 stylize_segment(inputs, work, encoder, Progress())
@@ -333,13 +333,11 @@ def _run_task(order: _WorkOrder, work: Segment | range, threads: int) -> list[st
 
 
 @lru_cache(maxsize=1)
-def _open_job(
-    job: PreparedJob, _submission_id: UUID, keep_workspace: bool
-) -> tuple[JobInputs, ChunkStore]:
+def _open_job(job: PreparedJob, _submission_id: UUID) -> tuple[JobInputs, ChunkStore]:
     """Reads a job's files once per submission. The files may change before the next submission."""
     inputs = JobInputs(job)
     inputs.frames = FrameStore(job.workspace_directory)
-    return inputs, ChunkStore(job, inputs.frames, keep_workspace)
+    return inputs, ChunkStore(job, inputs.frames)
 
 
 @contextmanager

@@ -13,7 +13,8 @@
 
 A key is a digest of all that decides a file's content, and a shot's frames count from its start. A
 job therefore finds what it can reuse by name, wherever the shot lies, and overwrites nothing that
-another job could reuse. Only a job that has succeeded deletes the files of other keys.
+another job could reuse. Only a job that has succeeded, and is no trial, deletes the files of
+other keys.
 
 The process that runs the job locks the directory. Workers do not: two workers that stylize the
 same segment write identical files.
@@ -29,7 +30,6 @@ import os
 import platform
 import re
 import shutil
-from collections.abc import Container
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Self
@@ -50,9 +50,13 @@ FORMAT = 2
 VERSION_KEY = "version of vidstyle"
 """Name under which `job.json` holds the version of vidstyle that has written the file."""
 FORMAT_1_MANIFEST = "job-1.json"
-"""Name under which a `job.json` of format 1 waits until its frames are converted or replaced."""
+"""Name under which a `job.json` of format 1 waits until its frames are converted."""
 _LONGEST_PATH = "chunks/.000000/.0000000-0000000-00000000-000.part.jpeg"
 """The longest path that a job writes, relative to the workspace."""
+_WORK_DIRECTORIES = "frames", "chunks", "masks"
+"""The subdirectories whose files take long to compute."""
+_NAME_START = re.compile(r"\d{7}-\d{7}-[0-9a-f]{8}|[0-9a-f]{16}")
+"""Matches the chunk name or the key with which the name of a file starts."""
 _OWNER_PATTERN = rb"[0-9]+ on .*"
 """Regular expression for the content of the file `owner`: a process and its host."""
 _UNCLAIMED_PATTERN = r"(\._)?(lock|\.owner\.part|\.DS_Store)"
@@ -109,10 +113,7 @@ class Workspace:
         """Releases the lock. Removes the workspace if the job failed, and no job saved anything."""
         if exception_type is not None:
             with suppress(VidstyleError):  # the job's own error is reported, and nothing deleted
-                names = (
-                    list_names(self.directory / name) for name in ("frames", "chunks", "masks")
-                )
-                if not any(names):
+                if not any(list_names(self.directory / name) for name in _WORK_DIRECTORIES):
                     self.remove()
         self._lock.release()
 
@@ -201,21 +202,32 @@ class Workspace:
                 "choose a shorter output, or a short directory with --workspace"
             )
 
-    def prune(self, names: Container[str]) -> None:
-        """Deletes the files of earlier jobs from the locked workspace.
+    def list_work(self) -> set[str]:
+        """Returns the keys and the chunk names of all frames, chunks and masks."""
+        names = (name for part in _WORK_DIRECTORIES for name in list_names(self.directory / part))
+        return {match[0] for match in map(_NAME_START.match, names) if match}
 
-        Args:
-            names: the result of `Layout.list_names`, with which the files to keep start.
+    def clean_up(self, layout: Layout) -> bool:
+        """Deletes what the locked workspace no longer needs once the job of a layout has succeeded.
+
+        Returns:
+            Whether the workspace stays.
         """
+        if layout.is_trial or (self.directory / FORMAT_1_MANIFEST).exists():
+            return True
+        names = layout.converted | (layout.list_names() if layout.is_kept else set())
+        if not names:
+            self.remove()
+            return False
 
         def is_outdated(path: Path) -> bool:
-            name = path.relative_to(self.directory).parts[:2][-1]
-            start = re.match(r"\d{7}-\d{7}-[0-9a-f]{8}|[0-9a-f]{16}", name)
+            start = _NAME_START.match(path.relative_to(self.directory).parts[:2][-1])
             is_current = path == self._manifest_file or (start and start[0] in names)
             return self._is_content(path) and not is_current
 
         self.check_ownership()  # hours may have passed since the last check
         delete_own_paths(self.directory, is_outdated, delete_spent_file)
+        return True
 
     def _is_content(self, path: Path) -> bool:
         """Returns whether a path is neither the lock nor the file that names its owner."""

@@ -48,7 +48,8 @@ class StyleSchedule:
         times: Sequence[Fraction] = (),
     ) -> None:
         self._times = times
-        self._shown = [*range(num_styles)]
+        self._shown = [[style] for style in range(num_styles)]
+        """For each style that is shown, its positions in the weights. A schedule can repeat it."""
         self.output_size = output_size
         self._settings = settings
         self._readers = masks
@@ -74,15 +75,23 @@ class StyleSchedule:
         """Returns how far a frame has faded from the footage as filmed, 0, to its styles, 1."""
         return self._weigh(frame.index, frame.time)[1]
 
+    def list_shown(self, indices: range) -> list[int]:
+        """Returns the positions of the styles that have a weight in any of these frames."""
+        columns = zip(*self.list_weights(indices), strict=True)
+        return [style for style, weights in enumerate(columns) if any(weights)]
+
     def select(self, indices: range) -> tuple[list[int], StyleSchedule]:
-        """Returns the positions of the styles that some frames show, and a schedule of only those.
+        """Returns a position of each style that some frames show, and a schedule of only those.
 
         A style that is not shown would still affect the frames, through the pruning of the network.
         """
-        columns = zip(*self.list_weights(indices), strict=True)
+        paths = self._settings.scheduled_paths
+        positions: dict[object, list[int]] = {}
+        for style in self.list_shown(indices):
+            positions.setdefault(paths[style] if paths else style, []).append(style)
         selected = copy(self)
-        selected._shown = [style for style, weights in enumerate(columns) if any(weights)]
-        return selected._shown, selected
+        selected._shown = [*positions.values()]
+        return [first for first, *_ in selected._shown], selected
 
     def composite_masks(self, frame: Frame) -> torch.Tensor | None:
         """Returns the style masks for compositing, outside which a frame stays unstylized.
@@ -97,7 +106,7 @@ class StyleSchedule:
         The masks are (num_styles, 1, H, W) at the frame's size, and sum to at most 1 per pixel.
         """
         weights, _ = self._weigh(frame.index, frame.time)
-        shown = tuple(weights[style] for style in self._shown)
+        shown = tuple(sum(weights[style] for style in group) for group in self._shown)
         if not any(shown):  # the first frame, into which a loop ends, can show other styles
             shown = tuple(1 / len(shown) for _ in shown)
         if not self._readers:
