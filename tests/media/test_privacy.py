@@ -6,6 +6,7 @@ import numpy as np
 import pytest
 from PIL import Image
 from PIL.ExifTags import IFD, Base
+from PIL.PngImagePlugin import PngInfo
 
 from tests.clips import Extras, make_clip, quadrants, read_packets
 from tests.media.helpers import convert
@@ -14,7 +15,6 @@ from vidstyle.media.privacy import filter_tags, has_position
 
 POSITIONS = [
     "F/2.8, SS 100, ISO 100, GPS (1.2345, 54.3210, 19), D 2.1m",
-    "HOME(1.2345,54.3210) 2026.01.02 10:00:00",
     "[iso : 100] [latitude : 54.321000] [longtitude : 1.234500]",
     "GPS(E:1.23,N:54.32)",
     "lat=54.32 lon=1.23",
@@ -23,9 +23,11 @@ POSITIONS = [
     "54 deg 19' 15.60\" N",
     "N54.32 E1.23 50km/h",
     "54.32° N, 1.23° E",
-    "54.321,-1.234",
-    "Breite 54,321000 Länge 1,234500",
-    "纬度54.321000 经度1.234500",
+    "54.3210°, 1.2345°",
+    "54,3210° с. ш. 1,2345° в. д.",
+    "54,32 N 1,23 O",
+    "北纬54度19分",
+    "Latitud: 54.3210 Longitud: -1.2345",
     "$GPRMC,100000,A,5419.260,N,00114.070,E",
     "N47°36.372 W122°19.926",
     "47 36.372 N 122 19.926 W",
@@ -34,9 +36,18 @@ POSITIONS = [
     "47:36:22N 122:19:55W",
     "geo:47.61,-122.33",
     "lat=476062095 lon=-1223320708",
-    "37.774, −122.419",
     "GPSLatitude=47.61",
 ]
+READINGS = [
+    "HOME(1.2345,54.3210) 2026.01.02 10:00:00",
+    "54.321,-1.234",
+    "37.774, −122.419",
+    "Breite 54,321000 Länge 1,234500",
+    "纬度54.321000 经度1.234500",
+    "العرض ٥٤٫٣٢١٠ الطول ١٫٢٣٤٥",
+    "Географическая широта 54,3210, географическая долгота 1,2345",
+]
+"""Positions that only the kind of their track tells from speech."""
 SPEECH = [
     "We meet at 10.30, on platform 4",
     "The GPS says 12 miles",
@@ -53,6 +64,9 @@ SPEECH = [
     "(c) Jo, +49-221/123456",
     "EUR/USD 1.0845 to 1.0912",
     "S01 E02 1080p",
+    "pi is 3.14159 and e is 2.71828",
+    "She scores 9.875, 9.925",
+    "From 36.6°, 37.2° and up",
 ]
 
 
@@ -96,9 +110,9 @@ def test_tags_are_copied_by_a_list(tmp_path, target):
         assert {*public.values()} <= {*container.metadata.values()}
 
 
-def test_year_of_a_title_is_no_serial_number():
-    titles = ["Serial 2024", "The Serial (1980), part 2"]
-    numbers = ["Serial 20245", "Serial 2024-117", "Serial: 2024", "Serial no 2024", "S/N 2024"]
+def test_title_is_no_serial_number():
+    titles = ["Serial 2024", "The Serial (1980), part 2", "Serial S01E02", "SN 1987A"]
+    numbers = ["Serial 20245", "Serial no 2024", "S/N 2024", "SN: 2024", "54.3210, -1.2345"]
     assert [text for text in titles + numbers if filter_tags({"title": text})] == titles
 
 
@@ -146,3 +160,105 @@ def test_names_keep_their_letters(tmp_path, target):
     exif[Base.Copyright] = name = "© Jörg 山田".encode()
     write_image(tmp_path / "in.jpg", quadrants(), exif=exif)
     assert name in convert(tmp_path / "in.jpg", tmp_path / target).read_bytes()
+
+
+def convert_texts(tmp_path, texts, **run):
+    """Returns the texts that reach the output from a track with a cue every tenth of a second."""
+    cues = [(number / 10, (number + 1) / 10, text) for number, text in enumerate(texts)]
+    original = make_clip(tmp_path / "in.mkv", extras=Extras(subtitles=cues))
+    data = convert(original, tmp_path / "a.mkv", **run).read_bytes()
+    return [text for text in texts if text.encode() in data]
+
+
+@pytest.mark.parametrize("text", READINGS)
+def test_telemetry_is_left_out_whole(tmp_path, text):
+    assert not convert_texts(tmp_path, ["Take-off", text, text])
+
+
+LECTURE = ["Good morning", "Two constants", "pi is 3.14159 and e is 2.71828"]
+
+
+@pytest.mark.parametrize("texts", [LECTURE, ["Berlin, 1989"], ["1 - 0", "108 : 99"]], ids=str)
+def test_speech_with_numbers_stays(tmp_path, texts):
+    assert convert_texts(tmp_path, texts) == texts
+
+
+def test_short_range_is_not_judged_by_its_only_cue(tmp_path):
+    assert convert_texts(tmp_path, LECTURE, start="0.2") == LECTURE[2:]
+
+
+ASS = """[Script Info]
+; SECRET
+Title: SECRET
+ScriptType: v4.00+
+PlayResX: 640
+
+[Aegisub Project Garbage]
+Video File: SECRET
+
+[V4+ Styles]
+Format: Name, Fontname
+Style: Default,Futura
+
+[Fonts]
+fontname: sign_0.ttf
+;FONT!DATA
+
+[Events]
+Format: Layer, Start, End, Style, Name, MarginL, MarginR, MarginV, Effect, Text
+Comment: 0,0:00:00.00,0:00:00.10,Default,,0,0,0,,SECRET
+Dialogue: 0,0:00:00.00,0:00:00.10,Default,,0,0,0,,{\\pos(1.2345,6.7891)}Hello{SECRET}
+Dialogue: 0,0:00:00.10,0:00:00.20,Default,SECRET GPS 54.32,0,0,0,,Goodbye
+"""
+WEBVTT = "WEBVTT\n\nSECRET\n00:00.000 --> 00:00.200 align:left\nHello\n"
+
+
+@pytest.mark.parametrize("target", ["a.mkv", "a.mp4", "a.webm"])
+@pytest.mark.parametrize(
+    ("script", "styling"),
+    [(ASS, [b"PlayResX: 640", b"Futura", b";FONT!DATA", b"\\pos("]), (WEBVTT, [b"align:left"])],
+    ids=["ass", "webvtt"],
+)
+def test_comments_in_subtitles_stay_behind(tmp_path, script, styling, target, caplog):
+    (tmp_path / "script").write_text(script)
+    with (
+        av.open(str(make_clip(tmp_path / "v.mkv"))) as video,
+        av.open(str(tmp_path / "script")) as text,
+        av.open(str(tmp_path / "in.mkv"), "w") as mkv,
+    ):
+        tracks = [mkv.add_stream_from_template(c.streams[0], opaque=True) for c in (video, text)]
+        if script == WEBVTT:  # where mkvmerge stores the notes before the first cue
+            tracks[1].codec_context.extradata = b"WEBVTT\n\nNOTE SECRET"
+        for source, track in zip((video, text), tracks, strict=True):
+            for packet in source.demux():
+                if packet.size:
+                    packet.stream = track
+                    mkv.mux(packet)
+    data = convert(tmp_path / "in.mkv", tmp_path / target).read_bytes()
+    assert b"SECRET" not in data
+    assert b"Hello" in data
+    assert target != "a.mkv" or all(part in data for part in styling)
+    assert "comments (for privacy)" in caplog.text
+
+
+@pytest.mark.parametrize("suffix", [".mp4", ".mov", ".mkv", ".webm"])
+def test_free_text_of_a_video_stays_behind(tmp_path, suffix, caplog):
+    tags = dict.fromkeys(["comment", "description", "keywords", "synopsis"], "SECRET Street")
+    extras = Extras(metadata=tags, chapters=[(0, 0.2, LECTURE[2])])
+    output = convert(make_clip(tmp_path / "in.mkv", extras=extras), tmp_path / f"a{suffix}")
+    assert b"SECRET" not in output.read_bytes()
+    assert LECTURE[2].encode() in output.read_bytes()
+    assert [line.split(": ")[-1] for line in caplog.messages] == ["comments (for privacy)"]
+
+
+@pytest.mark.parametrize("suffix", [".jpg", ".png", ".webp", ".tif"])
+def test_free_text_of_a_photo_stays_behind(tmp_path, suffix, caplog):
+    exif, text = Image.Exif(), PngInfo()
+    exif[Base.ImageDescription] = "SECRET Street"
+    exif[Base.DocumentName] = "SECRET 54°19′15″".encode()
+    text.add_text("Comment", "SECRET")
+    source = tmp_path / f"in{suffix}"
+    write_image(source, quadrants(), exif=exif, pnginfo=text, xmp=b"SECRET", comment=b"SECRET")
+    assert b"SECRET" not in convert(source, tmp_path / f"a{suffix}").read_bytes()
+    (warning,) = caplog.messages
+    assert "comments (for privacy)" in warning

@@ -1,10 +1,11 @@
 """Decides which of an input's metadata may reach an output: no position, and no serial number.
 
-Tags and EXIF are copied by lists of what is allowed, since every maker has its own private names.
+No pattern knows every spelling of a place, so the kind of a field or a track decides first. Tags
+and EXIF are copied by lists that omit free text, such as comments, which apps fill with places.
 """
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Any
 
@@ -13,11 +14,10 @@ from PIL.ExifTags import IFD, Base
 
 _ALLOWED_TAGS = re.compile(
     r"""(com\.(apple\.(quicktime|proapps)|android)\.)?(
-    (sort_)?(title|name|artists?|album|album_artist|composer|show)|displayname|subtitle|summary
-    |comments?|description|synopsis|information|keywords|genre|grouping|lyrics|rating|compilation
-    |track|disc|part_number|episode_(id|sort)|season_number|network|media_type|service_name
-    |authors?|creator|director|producer|performer|publisher|writer|(written|encoded|edited)_by
-    |copyright|rights|licen[cs]e|terms_of_use
+    (sort_)?(title|name|artists?|album|album_artist|composer|show)|displayname|subtitle|genre
+    |grouping|rating|track|disc|part_number|episode_(id|sort)|season_number|network|media_type
+    |service_name|compilation|authors?|creator|director|producer|performer|publisher|writer
+    |(written|encoded|edited)_by|copyright|rights|licen[cs]e|terms_of_use
     |date|year|creation_?(time|date)|date_(recorded|released|written)|modification_date
     |make|model(name)?|manufacturer|company_name|product_name|camera(name|\.lens_model)|software
     |reel(_name)?|scene|shot|take|project_name|language|handler_name|filename|mimetype
@@ -25,11 +25,16 @@ _ALLOWED_TAGS = re.compile(
     re.IGNORECASE | re.VERBOSE,
 )
 """Pattern of the names of the tags that are copied from a video. A language can follow a name."""
-_LOCATION_TAG = re.compile("location|gps|xyz|latitude|longitude|coordinates", re.IGNORECASE)
-"""Pattern of the names of tags that say where a video was recorded, for a warning."""
+_PRIVATE_TAGS = {
+    "the location": "location|gps|xyz|latitude|longitude|coordinates",
+    "comments": "comment|description|keywords|subject|summary|synopsis|information|lyrics",
+    "serial numbers": "serial",
+    "XMP": "xmp|xmlpacket",
+}
+"""Kind of private metadata, as a warning names it → the pattern of the names of its tags."""
 _ALLOWED_EXIF = {
-    None: """ImageDescription DocumentName XPTitle XPSubject XPComment XPKeywords Rating DateTime
-        Artist XPAuthor Copyright Make Model Software XResolution YResolution ResolutionUnit""",
+    None: """DocumentName XPTitle Rating DateTime Artist XPAuthor Copyright Make Model Software
+        XResolution YResolution ResolutionUnit""",
     IFD.Exif: """ExifVersion DateTimeOriginal DateTimeDigitized OffsetTime OffsetTimeOriginal
         OffsetTimeDigitized SubsecTime SubsecTimeOriginal SubsecTimeDigitized LensMake LensModel
         LensSpecification FocalLength FocalLengthIn35mmFilm FNumber ApertureValue ExposureTime
@@ -39,36 +44,64 @@ _ALLOWED_EXIF = {
 """EXIF directory, with None for the main one → the names of the tags that are copied."""
 _POSITION = re.compile(
     r"""
-    (?i:(?<![a-z])(gps|gnss|geo:|(gps)?(lat(itude)?|lo?ng?t?itude|lon|lng))(?![a-z])[\W_nsew]{0,8})
+    (?i:(?<![a-z])(gps|gnss|geo:|(gps)?(lat|lon|lng|(lat|lo?ng?t?)itud\w?))(?![a-z])[\W_nsew]{0,8})
         (\d{1,3}[.,]\d{2}|\d{7})  # GPS (1.23, [latitude: 54.32
-    |\d[\d\s.,:°º'′’"″dms]{2,20}[NS]\W{0,3}\d[\d\s.,:°º'′’"″dms]{2,20}[EW]\b  # 54.32 N, 1.23 E
+    |\d[\d\s.,:°º'′’"″dms]{2,20}[NS]\W{0,3}\d[\d\s.,:°º'′’"″dms]{2,20}[EWO]\b  # 54.32 N, 1.23 E
     |\b[NS]\W{0,2}\d+\W{1,2}\d[\d\s.,;:'′’"″]{1,20}[EW]\W{0,2}\d+\W{1,2}\d  # N54°19.26 E1°14.07
-    |(?<!\d)\d{1,3}\s*([°º]|deg)\s*\d{1,2}([.,]\d+)?\s*['′’]  # 54°19'
+    |(?<!\d)\d{1,3}\s*([°º˚度]|deg)\s*\d{1,2}([.,]\d+)?\s*['′’分]  # 54°19'
+    |\d[.,]\d\d(\d*\s*[°º˚]\W*|\d{2,}\s*[°º˚]\D{0,20})\d+[.,]\d{2,}\s*[°º˚]  # 54.32°, 1.23°
     |[+-]\d\d(\d\d){0,2}(\.\d+[+-]\d{3}|[+-]\d{3,7}/(?!\d))  # ISO 6709: +54.32+001.23/
-    |(?<![\d.])(?<!\d:)\d{1,3}(  # a pair of numbers that are too precise for a price or a time:
-        \.\d{3}(?<!00)[,;]\s*[−+-]?\d{1,3}\.\d{3}(?<!00)  # 54.321,1.234
-        |\.\d{4,}+[\s,;/−+-]{1,4}\d{1,3}\.\d{4}  # 54.3210 1.2345
-        |[.,]\d{5,}+.{1,40}?(?<!\d)(?<!\d:)\d{1,3}[.,]\d{5}  # with labels in any language
-    )""",
-    re.VERBOSE | re.DOTALL,
+    """,
+    re.VERBOSE,
 )
-"""Pattern of geographic coordinates in a text."""
-_SERIAL_NUMBER = re.compile(
-    r"""(?!serial[\s(]+(19|20)\d\d(?![\w/-]))  # a title with its year
-    (serial[ _]?(number|no)?|\bs/?n\b)\W{0,3}[a-z]*\d\w{3}""",
+"""Pattern of the unambiguous spellings of geographic coordinates."""
+_PRIVATE_VALUE = re.compile(
+    r"""(serial[ _]?(number|no)|\bs/n|\bsn:)\W{0,3}[a-z]*\d\w{3}|\b(serial|sn)\W{0,3}[a-z]*\d{5}
+    |^\W*\d{1,3}[.,]\d{4,}\W+\d{1,3}[.,]\d{4,}\W*$""",
     re.IGNORECASE | re.VERBOSE,
 )
-"""Pattern of a labelled serial number in a text."""
+"""Pattern of a labelled serial number, or of a tag that is nothing but two precise numbers."""
+_MAX_SPEECH_DIGIT_FRACTION = 1 / 3
+"""Largest fraction of digits among the letters and digits of a typical cue of speech."""
+_MIN_POSITION_DIGITS = 7
+"""Fewest digits that locate a place within a kilometre. A score or a year has fewer."""
 
 
 def has_position(text: str) -> bool:
-    """Returns whether a text has geographic coordinates, as the subtitles of a drone do."""
+    """Returns whether a text has geographic coordinates in an unambiguous spelling."""
     return _POSITION.search(text) is not None
 
 
-def has_location(tags: Mapping[str, str]) -> bool:
-    """Returns whether any of a video's tags says where the video was recorded."""
-    return any(_LOCATION_TAG.search(name) or has_position(value) for name, value in tags.items())
+def is_telemetry(cues: list[str]) -> bool:
+    """Returns whether most texts of a subtitle track are readings, as in a drone's log."""
+    votes = [_is_reading(text) for text in cues if text.strip()]
+    return sum(votes) > len(votes) / 2
+
+
+def _is_reading(text: str) -> bool:
+    digits = sum(map(str.isdecimal, text))
+    is_numeric = digits > _MAX_SPEECH_DIGIT_FRACTION * sum(map(str.isalnum, text))
+    has_precise_pair = len(re.findall(r"\d[.,]\d{4}", text)) > 1  # long labels dilute the digits
+    return (is_numeric and digits >= _MIN_POSITION_DIGITS) or has_precise_pair or has_position(text)
+
+
+def decode_text(data: bytes) -> str:
+    """Decodes UTF-8, or else Latin-1, which keeps the digits and degree signs of most encodings."""
+    with suppress(UnicodeDecodeError):
+        return data.decode()
+    return data.decode("latin-1")
+
+
+def name_private_tags(tags: Mapping[str, object]) -> Iterator[str]:
+    """Yields, for a warning, the kinds of private metadata among the tags of a video or a photo."""
+    for name, value in tags.items():
+        if str(value).strip(" \0"):  # cameras fill unused fields with blanks
+            kinds = [
+                kind for kind, names in _PRIVATE_TAGS.items() if re.search(names, name.lower())
+            ]
+            if not kinds and _is_private(value):
+                kinds = ["tags with a position or a serial number"]
+            yield from (f"{kind} (for privacy)" for kind in kinds)
 
 
 def filter_tags(tags: Mapping[str, str]) -> dict[str, str]:
@@ -106,7 +139,10 @@ def _add_exif_tag(exif: Image.Exif, directory: int | None, tag: int, value: Any)
 
 
 def _is_private(value: object) -> bool:
-    """Returns whether the value of an allowed tag, such as a comment, must stay behind."""
+    """Returns whether the value of an allowed tag, such as a title, must stay behind."""
+    texts = []
     if isinstance(value, bytes):  # the tags of Windows are UTF-16
-        value = value.decode("utf-16-le", "replace")
-    return isinstance(value, str) and bool(has_position(value) or _SERIAL_NUMBER.search(value))
+        texts = [value.decode("utf-16-le", "replace"), decode_text(value)]
+    elif isinstance(value, str):  # Pillow reads UTF-8 as Latin-1
+        texts = [value, decode_text(value.encode("latin-1", "replace"))]
+    return any(has_position(text) or _PRIVATE_VALUE.search(text) for text in texts)

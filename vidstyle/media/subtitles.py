@@ -1,7 +1,8 @@
-"""Selects the subtitles of a source's range, removes positions, and converts text subtitles."""
+"""Selects the subtitles of a source's range, removes what is private, and converts text."""
 
 import math
 import re
+from codecs import BOM_UTF8
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
@@ -15,7 +16,7 @@ from av.subtitles.subtitle import SubtitleSet
 
 from vidstyle.media.decode import Packet, decode_time, stream_of
 from vidstyle.media.packets import clip_end, demux_until_end
-from vidstyle.media.privacy import has_position
+from vidstyle.media.privacy import decode_text, has_position, is_telemetry
 from vidstyle.types import MediaInfo
 
 _TEXT_ENCODERS = {"mp4": "mov_text", "mov": "mov_text", "webm": "webvtt", "matroska": "subrip"}
@@ -32,6 +33,15 @@ Style: Default,Arial,16,&Hffffff,2
 """FFmpeg's default style as a header of ASS, through which FFmpeg converts all text subtitles."""
 _PLAIN_EVENT = b"0,0,Default,,0,0,0,,"
 """The fields of an ASS event that precede the text."""
+_ASS_DECODERS = "ass", "ssa"
+"""FFmpeg's names of the decoder of ASS and SSA subtitles."""
+_ASS_RENDERING_LINES = re.compile(
+    rb"""^(?:(?i:\[(?:Script\ Info|V4\+?\ Styles\+?|Events)\]|(?:Format|Style|ScriptType|Collisions
+    |(?:Play|Layout)Res[XY]|Timer|WrapStyle|ScaledBorderAndShadow|Kerning|YCbCr\ Matrix):).*\n?
+    |\[Fonts\]\s+(?:(?:fontname:.*|[!-`]+)[\r\n]+)*)""",
+    re.MULTILINE | re.VERBOSE,
+)
+"""Pattern of the lines of an ASS header that affect rendering, unlike comments and file paths."""
 _TICK_SECONDS = Fraction(1, 1000)
 """Time base of converted subtitles."""
 
@@ -47,13 +57,12 @@ class Cue(NamedTuple):
 def read_cues(
     source: InputContainer, streams: Sequence[Any], info: MediaInfo
 ) -> tuple[dict[Any, list[Cue]], bool]:
-    """Reads the subtitles of the selected range, without the cues that have a position.
+    """Reads the subtitles of the selected range, without telemetry and cues with a position.
 
     Subtitles that are already on screen at the start of the range are moved to time 0.
 
     Returns:
-        The cues of each stream, and whether any cue had a position. A stream that has no other
-        text, such as a drone's log, is left out.
+        The cues of each stream, and whether a cue or a stream was left out.
     """
     earlier, within = defaultdict(list), defaultdict(list)
     for packet in demux_until_end(source, streams, info):
@@ -61,8 +70,12 @@ def read_cues(
             earlier[packet.stream].append(packet)
         elif decode_time(packet) < info.file_duration:
             within[packet.stream].append(packet)
-    selected, has_positions = {}, False
+    selected, has_private = {}, False
     for stream in streams:
+        # The earlier cues count too, so that a short range of speech is not judged by one line.
+        if is_telemetry([_read_cue(packet)[1] for packet in earlier[stream] + within[stream]]):
+            has_private = True
+            continue
         shown = _shown_at_zero(earlier[stream])
         for packet in shown:
             packet.duration = max((packet.pts or 0) + (packet.duration or 0), 0)
@@ -70,25 +83,51 @@ def read_cues(
         packets = sorted(shown + within[stream], key=decode_time)
         for packet in packets:
             clip_end(packet, info.file_duration)
-        cues = [*filter(None, map(_read_public_cue, packets))]
-        has_positions |= len(cues) < len(packets)
-        if len(cues) == len(packets) or any(cue.text != b"" for cue in cues):
-            selected[stream] = cues
-    return selected, has_positions
+        selected[stream] = [
+            cue for cue, words in map(_read_cue, packets) if not has_position(words)
+        ]
+        has_private |= len(selected[stream]) < len(packets)
+    return selected, has_private
 
 
-def _read_public_cue(packet: Packet) -> Cue | None:
-    """Returns the cue of a packet, or None if the cue has a position."""
+def _read_cue(packet: Packet) -> tuple[Cue, str]:
+    """Returns the cue of a packet, without comments, and the cue's text without markup."""
     decoder = stream_of(packet).codec_context
     if not decoder.codec.text_sub:
-        return Cue(packet, b"")
+        return Cue(packet, b""), ""
+    packet = _strip_comments(packet)
     try:
         texts = (event.ass.split(b",", 8)[-1] for event in decoder.decode(packet))
         text = rb"\N".join(text for text in texts if not re.search(rb"\\p[1-9]", text))
-        words = re.sub(rb"\{\\[^{}]*\}|\\[Nnh]", b" ", text)  # markup has coordinates of its own
     except av.FFmpegError:  # not UTF-8, or damaged; a copy may still be legible
-        return None if has_position(bytes(packet).decode(errors="replace")) else Cue(packet, None)
-    return None if has_position(words.decode(errors="replace")) else Cue(packet, text)
+        return Cue(packet, None), _strip_markup(bytes(packet))
+    words = _strip_markup(bytes(packet))  # has the fields that are not shown, such as a speaker
+    return Cue(packet, text), words if has_position(words) else _strip_markup(text)
+
+
+def _strip_markup(text: bytes) -> str:
+    """Decodes the text of a cue without its markup, which has coordinates of its own."""
+    return decode_text(re.sub(rb"\{\\[^{}]*\}|\\[Nnh]", b" ", text))
+
+
+def _strip_comments(packet: Packet) -> Packet:
+    """Copies a packet without the `{comments}` of ASS and the identifiers and notes of WebVTT."""
+    is_ass = stream_of(packet).codec_context.name in _ASS_DECODERS
+    copy = av.Packet(re.sub(rb"\{[^\\{}]*\}", b"", bytes(packet)) if is_ass else bytes(packet))
+    for name in "stream", "time_base", "pts", "dts", "duration", "is_keyframe":
+        setattr(copy, name, getattr(packet, name))
+    if settings := packet.get_sidedata("webvtt_settings"):
+        copy.set_sidedata(settings)
+    return copy
+
+
+def strip_header(codec: Any) -> None:
+    """Removes comments from the header in the codec context of a copied subtitle stream."""
+    if codec.name in _ASS_DECODERS:
+        header = (codec.extradata or b"").removeprefix(BOM_UTF8)
+        codec.extradata = b"".join(_ASS_RENDERING_LINES.findall(header))
+    elif codec.name == "webvtt":
+        codec.extradata = None
 
 
 def _shown_at_zero(earlier: list[Packet]) -> list[Packet]:

@@ -1,5 +1,6 @@
 """Copying of tags, chapters, the timecode and the reel's name from a source video to the output."""
 
+import re
 from collections.abc import Iterator
 from fractions import Fraction
 from typing import Any
@@ -8,21 +9,11 @@ from av.container import InputContainer, OutputContainer
 from av.stream import Stream
 
 from vidstyle.media.decode import index_video, start_time
-from vidstyle.media.privacy import filter_tags, has_location
+from vidstyle.media.privacy import filter_tags, name_private_tags
 from vidstyle.media.timecode import shift_timecode
 from vidstyle.types import MediaInfo
 
-_STANDARD_MP4_TAGS = {
-    "title",
-    "artist",
-    "album",
-    "comment",
-    "date",
-    "genre",
-    "creation_time",
-    "copyright",
-    "description",
-}
+_STANDARD_MP4_TAGS = {"title", "artist", "album", "date", "genre", "creation_time", "copyright"}
 """Names of the tags for which both MP4 and MOV have a standard field."""
 _MP4_FORMATS = "mp4", "mov"
 """FFmpeg's names of the container formats that store a timecode in a track of its own."""
@@ -40,8 +31,14 @@ def lost_metadata(source: InputContainer, container: str | None, info: MediaInfo
         yield "chapters"
     if _find_tags(source, "timecode") and not (container and _timecode(source, container, info)):
         yield "the timecode"
-    if container and any(has_location(part.metadata) for part in (source, *source.streams)):
-        yield "the location (for privacy)"
+    if container:
+        for part in source, *source.streams:
+            yield from name_private_tags(part.metadata)
+        for chapter in source.chapters():
+            yield from name_private_tags(chapter["metadata"])
+        headers = (getattr(s.codec_context, "extradata", None) for s in source.streams.subtitles)
+        if any(re.search(rb"\n(;|Comment:|NOTE)", header or b"") for header in headers):
+            yield "comments (for privacy)"
 
 
 def copy_metadata(
