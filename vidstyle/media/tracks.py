@@ -30,7 +30,7 @@ from vidstyle.media.decode import (
 )
 from vidstyle.media.packets import clip_end, demux_until_end
 from vidstyle.media.privacy import filter_tags
-from vidstyle.media.subtitles import Cue, add_text_track, convert_cues, read_cues
+from vidstyle.media.subtitles import Cue, add_text_track, convert_cues, read_cues, strip_header
 from vidstyle.media.tags import copy_metadata, lost_metadata
 from vidstyle.media.timeline import AUDIO_PRIMING_SECONDS
 from vidstyle.types import MediaInfo
@@ -83,7 +83,7 @@ def lost_tracks(
         yield "tracks that begin mid-file"
     yield from lost_metadata(source, container, info)
     if container and read_cues(source, _list_subtitles(source, container), info)[1]:
-        yield "subtitles with a position (for privacy)"
+        yield "subtitles with a position or telemetry (for privacy)"
 
 
 def warn_about_transcoding(source: InputContainer, container: str, info: MediaInfo) -> None:
@@ -242,6 +242,8 @@ def _add_track(output: OutputContainer, stream: Any, channels: int | None) -> An
         track = add_text_track(output)
     else:
         track = output.add_stream_from_template(stream, opaque=True)
+        if stream.type == "subtitle":
+            strip_header(track.codec_context)
     track.disposition = stream.disposition
     track.metadata.update(filter_tags(stream.metadata))
     return track
