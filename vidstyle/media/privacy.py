@@ -46,15 +46,18 @@ _POSITION = re.compile(
     r"""
     (?i:(?<![a-z])(gps|gnss|geo:|(gps)?(lat|lon|lng|(lat|lo?ng?t?)itud\w?))(?![a-z])[\W_nsew]{0,8})
         (\d{1,3}[.,]\d{2}|\d{7})  # GPS (1.23, [latitude: 54.32
-    |\d[\d\s.,:°º'′’"″dms]{2,20}[NS]\W{0,3}\d[\d\s.,:°º'′’"″dms]{2,20}[EWO]\b  # 54.32 N, 1.23 E
+    |\d[\d\s.,:°º\ufffd'′’"″dms]{2,20}[NS]\W{0,3}
+        \d[\d\s.,:°º\ufffd'′’"″dms]{2,20}[EWO]\b  # 54.32 N, 1.23 E
     |\b[NS]\W{0,2}\d+\W{1,2}\d[\d\s.,;:'′’"″]{1,20}[EW]\W{0,2}\d+\W{1,2}\d  # N54°19.26 E1°14.07
-    |(?<!\d)\d{1,3}\s*([°º˚度]|deg)\s*\d{1,2}([.,]\d+)?\s*['′’分]  # 54°19'
-    |\d[.,]\d\d(\d*\s*[°º˚]\W*|\d{2,}\s*[°º˚]\D{0,20})\d+[.,]\d{2,}\s*[°º˚]  # 54.32°, 1.23°
+    |(?<!\d)\d{1,3}\s*([°º˚\ufffd度]|deg)\s*\d{1,2}([.,]\d+)?\s*['′’分]  # 54°19'
+    |\d[.,]\d\d(\d*\s*[°º˚\ufffd]\W*|\d{2,}\s*[°º˚\ufffd]\D{0,20})
+        \d+[.,]\d{2,}\s*[°º˚\ufffd]  # 54.32°, 1.23°
     |[+-]\d\d(\d\d){0,2}(\.\d+[+-]\d{3}|[+-]\d{3,7}/(?!\d))  # ISO 6709: +54.32+001.23/
     """,
     re.VERBOSE,
 )
-"""Pattern of the unambiguous spellings of geographic coordinates."""
+"""Pattern of the unambiguous spellings of geographic coordinates. U+FFFD stands for the degree sign
+of another encoding than UTF-8."""
 _PRIVATE_VALUE = re.compile(
     r"""(serial[ _]?(number|no)|\bs/n|\bsn:)\W{0,3}[a-z]*\d\w{3}|\b(serial|sn)\W{0,3}[a-z]*\d{5}
     |^\W*\d{1,3}[.,]\d{4,}\W+\d{1,3}[.,]\d{4,}\W*$""",
@@ -83,13 +86,6 @@ def _is_reading(text: str) -> bool:
     is_numeric = digits > _MAX_SPEECH_DIGIT_FRACTION * sum(map(str.isalnum, text))
     has_precise_pair = len(re.findall(r"\d[.,]\d{4}", text)) > 1  # long labels dilute the digits
     return (is_numeric and digits >= _MIN_POSITION_DIGITS) or has_precise_pair or has_position(text)
-
-
-def decode_text(data: bytes) -> str:
-    """Decodes UTF-8, or else Latin-1, which keeps the digits and degree signs of most encodings."""
-    with suppress(UnicodeDecodeError):
-        return data.decode()
-    return data.decode("latin-1")
 
 
 def name_private_tags(tags: Mapping[str, object]) -> Iterator[str]:
@@ -142,7 +138,7 @@ def _is_private(value: object) -> bool:
     """Returns whether the value of an allowed tag, such as a title, must stay behind."""
     texts = []
     if isinstance(value, bytes):  # the tags of Windows are UTF-16
-        texts = [value.decode("utf-16-le", "replace"), decode_text(value)]
+        texts = [value.decode("utf-16-le", "replace"), value.decode(errors="replace")]
     elif isinstance(value, str):  # Pillow reads UTF-8 as Latin-1
-        texts = [value, decode_text(value.encode("latin-1", "replace"))]
+        texts = [value, value.encode("latin-1", "replace").decode(errors="replace")]
     return any(has_position(text) or _PRIVATE_VALUE.search(text) for text in texts)

@@ -16,7 +16,7 @@ from av.subtitles.subtitle import SubtitleSet
 
 from vidstyle.media.decode import Packet, decode_time, stream_of
 from vidstyle.media.packets import clip_end, demux_until_end
-from vidstyle.media.privacy import decode_text, has_position, is_telemetry
+from vidstyle.media.privacy import has_position, is_telemetry
 from vidstyle.types import MediaInfo
 
 _TEXT_ENCODERS = {"mp4": "mov_text", "mov": "mov_text", "webm": "webvtt", "matroska": "subrip"}
@@ -107,7 +107,7 @@ def _read_cue(packet: Packet) -> tuple[Cue, str]:
 
 def _strip_markup(text: bytes) -> str:
     """Decodes the text of a cue without its markup, which has coordinates of its own."""
-    return decode_text(re.sub(rb"\{\\[^{}]*\}|\\[Nnh]", b" ", text))
+    return re.sub(rb"\{\\[^{}]*\}|\\[Nnh]", b" ", text).decode(errors="replace")
 
 
 def _strip_comments(packet: Packet) -> Packet:
