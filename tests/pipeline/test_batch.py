@@ -1,5 +1,7 @@
 """Tests of batch processing."""
 
+import base64
+import json
 import os
 import shutil
 from functools import partial
@@ -25,6 +27,7 @@ from vidstyle import stylize_batch
 from vidstyle.config.sections import EncodeSettings
 from vidstyle.errors import BatchError, UsageError
 from vidstyle.media.source import open_source
+from vidstyle.paths import find_cache_directory
 from vidstyle.pipeline.batch_inputs import list_inputs
 
 
@@ -296,3 +299,85 @@ def test_others_are_called_completed_only_if_there_are_some(tmp_path):
     write_png(tmp_path / "a.png", moving(0))
     with pytest.raises(BatchError, match="1 of 2 failed, the others were completed; fix"):
         batch()
+
+
+@pytest.fixture
+def photo_batch(tmp_path, monkeypatch):
+    """Runs a batch of one photo, given the styles and settings. There are `a.png` and `b.png`."""
+    monkeypatch.chdir(tmp_path)
+    Path("in").mkdir()
+    for number, name in enumerate(["in/photo.png", "a.png", "b.png"]):
+        write_png(Path(name), procedural_image(32, 48, seed=number))
+    return partial(stylize_batch, "in", output_directory="out", style_weight=0)
+
+
+@pytest.mark.parametrize(
+    "keywords",
+    [
+        {"keyframe_interval": 6, "loop": True, "follow_light": False, "render_size": 16},
+        {"start": 1, "end": 2, "cuts": ["5f"], "fps": 12, "flow": "raft", "mask_invert": True},
+        {"shots": [{"at": "5f", "style": "b.png"}, {"at": 0, "temporal_weight": 0}]},
+        {"style_schedule": "0s: a.png, 2s: b.png, 3s: none", "style_fade": 2},
+    ],
+)
+def test_setting_of_videos_neither_outdates_nor_fails_a_photo(keywords, photo_batch):
+    styles = [] if "style_schedule" in keywords else ["a.png"]
+    (output,) = photo_batch("a.png")
+    assert photo_batch(styles, **keywords) == []
+    assert photo_batch(styles, overwrite=True, **keywords) == [output]
+
+
+@pytest.mark.parametrize(
+    "keywords",
+    [
+        {"style_schedule": "0s: b.png, 2s: a.png"},
+        {"style_schedule": "0s: none, 2s: a.png"},
+        {"style_schedule": "0s: a.png", "shots": [{"at": "0f", "style": "b.png"}]},
+    ],
+)
+def test_look_of_the_first_frame_outdates_a_photo(keywords, photo_batch):
+    photo_batch("a.png")
+    with pytest.raises(BatchError, match="1 of 1") as raised:
+        photo_batch([], **keywords)
+    assert "is outdated" in str(*raised.value.failures.values())
+
+
+def test_setting_of_videos_outdates_the_video_beside_a_photo(photo_batch):
+    clip = make_clip(Path("in/z.mp4"), 3)
+    photo_batch([], end="2f")
+    assert open_source(Path("out/z.mp4")).info.frames == 2
+    with pytest.raises(BatchError) as raised:
+        photo_batch([])
+    assert [*raised.value.failures] == [clip]
+
+
+def test_record_that_release_1_8_0_wrote_stays_valid(photo_batch):
+    """The output and the record are those of the release, for the same call."""
+    for number, name in enumerate(["in/photo.ppm", "a.ppm", "b.ppm"]):
+        Path(name).write_bytes(b"P6 32 32 255 " + bytes([number]) * 3072)
+    Path("in/photo.png").unlink()
+    Path("out").mkdir()
+    output = (
+        "iVBORw0KGgoAAAANSUhEUgAAACAAAAAgCAIAAAD8GO2jAAAAIElEQVR4AWIY"
+        "BaNgFIyCUTAKRsEoGAWjYBSMAsCgIQAADCAAAUcacGEAAAAASUVORK5CYII="
+    )
+    Path("out/photo.ppm.png").write_bytes(base64.b64decode(output))
+    record = find_cache_directory() / "outputs" / "8611c9d6fd76ef9eee77bebbb4f05df0.jsonl"
+    record.parent.mkdir(parents=True)
+    record.write_text(
+        json.dumps(
+            {
+                "--seed": "f55066853cd2d887d238ab27e85e6eb9",
+                "--keyframe-interval": "2c033fa52e87428ff3360bcf78c164b8",
+                "--style-weight": "33caa55e49959e13b6a7e7cc2556a2fd",
+                "--style-schedule": "983355596199960da18ec891cf6b954d",
+                "input": "c81be4629dd7b36e3edd49e4f8b5c67e",
+                "style": "a90a5c7e5b5abea0c21b3962c59d1358",
+            }
+        )
+    )
+    batch = partial(photo_batch, [], style_schedule="0s: a.ppm, 2s: b.ppm")
+    assert batch(seed=3, keyframe_interval=6) == batch(seed=3) == []
+    with pytest.raises(BatchError) as raised:
+        batch(seed=4)
+    assert "changed: --seed;" in str(*raised.value.failures.values())

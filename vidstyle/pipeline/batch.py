@@ -4,7 +4,6 @@ import logging
 import traceback
 from collections.abc import Generator, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -18,7 +17,7 @@ from vidstyle.media.sequences import (
 from vidstyle.paths import PathLike, to_path, to_paths
 from vidstyle.pipeline.batch_inputs import list_inputs
 from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.provenance import Provenance
+from vidstyle.pipeline.provenance import Provenance, drop_video_settings
 from vidstyle.pipeline.run import run_job, to_progress
 from vidstyle.pipeline.validation import (
     check_limits,
@@ -95,10 +94,11 @@ def stylize_batch(
             traceback.clear_frames(error.__traceback__)  # frees the failed job's memory
             failures[job.source] = error
 
-    for job in jobs:
+    for given in jobs:
+        job = drop_video_settings(given)
         with record_failure(job):
             if not overwrite and _is_finished(job):
-                _check_up_to_date(job, provenance)
+                _check_up_to_date(given, provenance)
                 continue
             if job.output.is_symlink():  # the user has named only the directory
                 raise UsageError(f"{job.output} is a link; delete it, or stylize this input alone")
@@ -128,7 +128,7 @@ def stylize_batch(
                 if submission_error is not None:
                     raise submission_error
                 origin = provenance.describe(job)  # a style may be saved again during the job
-                local_job = replace(job, settings=settings)
+                local_job = job.override(device=settings.device)
                 output = run_job(
                     local_job,
                     progress,

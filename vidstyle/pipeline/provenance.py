@@ -9,22 +9,50 @@ import json
 import logging
 from collections.abc import Callable, Iterable
 from contextlib import suppress
+from dataclasses import replace
 from functools import cache
 from pathlib import Path
 
 from vidstyle.config.fields import to_flag
-from vidstyle.config.sections import EncodeSettings, RunSettings
+from vidstyle.config.sections import FLAG_TABLE, RunSettings
 from vidstyle.config.settings import Settings
 from vidstyle.config.values import NO_STYLE, schedule_entries
-from vidstyle.media.encode import output_kind
 from vidstyle.media.sequences import frame_files
 from vidstyle.paths import find_cache_directory, hash_file, stamp_file
 from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.validation import find_unmet_needs
 
 logger = logging.getLogger(__name__)
 
 Origin = dict[str, str]
 """The name of an input or of a setting that is not at its default → a digest of its value."""
+
+
+def drop_video_settings(job: Job) -> Job:
+    """Returns a photo's job without what only the videos of a batch use, and others unchanged."""
+    if "video input" not in find_unmet_needs(job):
+        return job
+    ignored = {key: FLAG_TABLE[key].default for key in _list_ignored(job)}
+    entries = (
+        replace(entry, values=tuple(item for item in entry.values if item[0] not in ignored))
+        for entry in job.settings.shots
+        if not (entry.at.seconds or entry.at.frames)
+    )
+    job = job.override(
+        **ignored,
+        shots=tuple(entry for entry in entries if entry.values or entry.styles is not None),
+    )
+    if job.settings.style_schedule is None:
+        return job
+    _, first = schedule_entries(job.settings.style_schedule)[0]
+    styles, schedule = ((), f"0: {first}") if first == NO_STYLE else (job.styles[:1], None)
+    return replace(job.override(style_schedule=schedule, style_blend=None), styles=styles)
+
+
+def _list_ignored(job: Job) -> list[str]:
+    """Returns the keywords of the settings that need a kind of file which a job lacks."""
+    unmet = find_unmet_needs(job) - {"visible input"}  # a single shot can meet that need
+    return [key for key, info in FLAG_TABLE.items() if unmet.intersection(info.needs)]
 
 
 class Provenance:
@@ -35,14 +63,11 @@ class Provenance:
 
     def describe(self, job: Job) -> Origin:
         """Returns all that the user has given to a job, with each file counted by its content."""
-        defaults = Settings()
-        ignored = RunSettings.model_fields.keys() - {"model", "seed"}
-        if output_kind(job.output) != "video":
-            ignored |= EncodeSettings.model_fields.keys()
         values = {
-            to_flag(key): str(value)
-            for key, value in job.settings
-            if value != getattr(defaults, key) and key not in ignored
+            info.flag: str(value)
+            for key, info in FLAG_TABLE.items()
+            if (value := getattr(job.settings, key)) != info.default
+            and (info.affects_frames or info.section is not RunSettings)
         }
         values |= {"input": self._hash_files([job.source])}
         values |= self._describe_files(job.settings, job.styles)
@@ -95,17 +120,24 @@ class Provenance:
 
         Without a record, as for a retouched output, only the files' times reveal a change.
         """
-        origins: list[Origin] = []
-        with suppress(OSError, ValueError, TypeError):
-            lines = self._find_record(job.output).read_text().splitlines()
-            origins = [dict(json.loads(line)) for line in lines]
-        if not origins:
+        used = drop_video_settings(job)
+        if not (origins := self._read_records(job.output)):
             written = _find_last_change(job.output)
-            paths = job.source, *job.styles, *map(Path, job.settings.mask + job.settings.keyframes)
+            paths = job.source, *used.styles, *map(Path, job.settings.mask + job.settings.keyframes)
             return [str(path) for path in paths if _find_last_change(path) > written]
-        current = self.describe(job)
-        changes = ({name for name, _ in current.items() ^ other.items()} for other in origins)
+        ignored = {*map(to_flag, _list_ignored(job))}
+        changes = (
+            {name for name, _ in current.items() ^ other.items()} - ignored
+            for current in map(self.describe, [used, job])  # 1.8.0 recorded a photo's whole job
+            for other in origins
+        )
         return min(map(sorted, changes), key=len)
+
+    def _read_records(self, output: Path) -> list[Origin]:
+        with suppress(OSError, ValueError, TypeError):
+            lines = self._find_record(output).read_text().splitlines()
+            return [dict(json.loads(line)) for line in lines]
+        return []
 
     def _find_record(self, output: Path) -> Path:
         return find_cache_directory() / "outputs" / f"{self._hash_files([output])}.jsonl"
