@@ -23,7 +23,7 @@ from tests.pipeline.helpers import (
     write_png,
 )
 from tests.scenes import procedural_image
-from vidstyle import stylize_batch
+from vidstyle import stylize, stylize_batch
 from vidstyle.config.sections import EncodeSettings
 from vidstyle.errors import BatchError, UsageError
 from vidstyle.media.source import open_source
@@ -46,9 +46,6 @@ def test_batch_stylizes_each_valid_input_once(
     first.save(inputs / "sticker.png", save_all=True, append_images=[second])
     (inputs / "broken.mp4").write_bytes(b"not a video")
     (inputs / "notes.txt").write_text("not an input")
-    (inputs / "earlier output").mkdir()
-    first.save(inputs / "earlier output" / "sticker.png")
-    first.save(inputs / "earlier output" / "photo.jp2.png")
     with pytest.raises(BatchError, match="1 of 5 failed"):
         stylize_batch(inputs, style, tmp_path / "out", **FAST_KEYWORDS)
     assert "broken.mp4" in caplog.text
@@ -193,10 +190,10 @@ def test_photos_on_one_background_are_no_frames(tmp_path):
 
 def test_video_is_taken_whatever_its_suffix(tmp_path, caplog):
     clip = make_clip(tmp_path / "a.mp4", 1)
-    for name in "b.lrv", "c":
+    for name in "b.insv", "c":
         shutil.copy(clip, tmp_path / name)
     (tmp_path / "notes.txt").write_text("not an input")
-    assert list_names(tmp_path) == ["a.mp4", "b.lrv.mp4", "c.mp4"]
+    assert list_names(tmp_path) == ["a.mp4", "b.insv.mp4", "c.mp4"]
     (warning,) = caplog.messages
     assert warning.endswith("notes.txt")
 
@@ -381,3 +378,47 @@ def test_record_that_release_1_8_0_wrote_stays_valid(photo_batch):
     with pytest.raises(BatchError) as raised:
         batch(seed=4)
     assert "changed: --seed;" in str(*raised.value.failures.values())
+
+
+BYPRODUCTS = """$RECYCLE.BIN/S-1-5/a.mp4 RECYCLER/S-1-5-21/a.mp4 #recycle/a.mp4 @Recycle/a.mp4
+#snapshot/a.mp4 day/@eaDir/a.mp4/SYNOPHOTO_FILM_M.mp4 GL010001.LRV DJI_0001.LRF MVI_0001.THM
+LRV_20240101_120000_11_001.insv M4ROOT/SUB/C0001S03.MP4 M4ROOT/THMBNL/C0001T01.JPG
+Proxy/a.mov a_Proxy.mp4 CONTENTS/PROXY/0001AB.MP4 CONTENTS/ICON/0001AB.BMP"""
+LOOKALIKES = """a.mp4 recycle/a.mp4 Recycler/a.mp4 Trash/a.mp4 thumbnails/a.mp4 sub/a.mp4
+Proxy/b.mp4 c_proxy.mp4 lrv_test.mp4 C0001S03.mp4 CONTENTS/VIDEO/0001AB.mp4"""
+
+
+def test_byproducts_are_left_out_and_named(tmp_path, caplog):
+    clip = make_clip(tmp_path / "clip.mp4", 1)
+    for name in f"{BYPRODUCTS} {LOOKALIKES} .Trash-1000/a.mp4".split():
+        (tmp_path / "in" / name).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(clip, tmp_path / "in" / name)
+    with caplog.at_level("INFO", "vidstyle"):
+        assert {*list_names(tmp_path / "in")} == {*LOOKALIKES.split()}
+    assert all(name.split("/")[0] in caplog.text for name in BYPRODUCTS.split())
+
+
+def test_directory_that_shares_a_name_with_its_parent_is_taken(tmp_path):
+    (tmp_path / "day").mkdir()
+    for number, name in enumerate(["cover.png", "day/cover.png"]):
+        write_png(tmp_path / name, moving(number))
+    assert list_names(tmp_path) == ["cover.png", "day/cover.png"]
+
+
+def test_earlier_outputs_are_inputs_only_on_their_own(inputs, caplog):
+    make_clip(inputs / "a.mp4", 2)
+    write_png(inputs / "b.png", moving(0))
+    stylize_batch(inputs, [], inputs / "first", style_weight=0, size=32)
+    names = ["a.mp4", "b.png", "shot_1"]
+    assert list_names(inputs / "first") == names
+    make_clip(inputs / "first" / "new.mp4", 3)
+    assert {*list_names(inputs)} == {*names, "first/new.mp4"}
+    assert "outputs of earlier batches" in caplog.text
+
+
+def test_input_that_equals_its_output_stays_an_input(photo_batch):
+    shutil.copy(stylize("a.png", [], "copy.png", style_weight=0), "in/photo.png")
+    (output,) = photo_batch([])
+    assert output.read_bytes() == Path("in/photo.png").read_bytes()
+    shutil.copy("a.png", "in")
+    assert list_names(Path("in")) == ["a.png", "photo.png"]

@@ -71,7 +71,8 @@ def stylize_batch(
     directory, styles = to_path(directory), to_paths(style)
     output_directory = output_path(output_directory)
     progress = to_progress(progress)
-    sources = list_inputs(directory, output_directory, settings, format)
+    provenance = Provenance()
+    sources = list_inputs(directory, output_directory, settings, format, provenance)
     jobs = [Job.from_paths(source, styles, output, settings) for output, source in sources.items()]
     check_styles(jobs[0])
     inputs = {path for job in jobs for path in job.inputs}
@@ -82,7 +83,6 @@ def stylize_batch(
     if format and "video input" in unmet_needs:
         logger.warning("ignoring --format, since %s has only photos", directory)
     report_blend(jobs[0], directory)
-    provenance = Provenance()
     pending, outputs, failures = [], [], {}
 
     @contextmanager

@@ -3,7 +3,7 @@
 import logging
 import re
 from collections import Counter, deque
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import suppress
 from functools import cache
 from itertools import pairwise
@@ -37,6 +37,7 @@ from vidstyle.media.sequences import (
 from vidstyle.media.video import CONTAINERS, keeps_alpha, list_containers
 from vidstyle.ops.resize import resize
 from vidstyle.paths import identify_file
+from vidstyle.pipeline.provenance import Provenance
 from vidstyle.types import FloatArray
 
 logger = logging.getLogger(__name__)
@@ -52,16 +53,34 @@ _MAX_NEIGHBOR_CHANGE_RATIO = 0.75
 Separate photos differ from their neighbours as much as from any other."""
 _MAX_STEP_JITTER = 0.25
 """Largest deviation of a step between two file numbers, as a fraction of the usual step."""
+_BYPRODUCT = re.compile(
+    r"""(^|/)(
+        \$recycle\.bin | recycler/s-1-[-\d]+ | system\ volume\ information  # Windows
+        | network\ trash\ folder | lost\+found  # macOS and Linux, whose other bins are hidden
+        | [#@]recycle | [#@~](recently-)?snapshot | @eadir | @__thumb | @transcode  # NAS
+        | [^/]+\.(lrv|lrf|thm) | (pro_)?lrv_\d{8}_[\d_]+\.(insv|mp4)  # GoPro, DJI, Insta360
+        | thmbnl | sub/[^/]*\ds\d\d\.(mp4|mxf)  # Sony
+        | contents/icon/\w{6}\.bmp  # Panasonic
+        | [^/]+\.vidstyle
+    )$""",
+    re.IGNORECASE | re.VERBOSE,
+)
+"""Matches the relative path of a recycle bin, snapshot, thumbnail, camera's proxy or workspace."""
 
 
 def list_inputs(
-    directory: Path, output_directory: Path, settings: EncodeSettings, format: str | None = None
+    directory: Path,
+    output_directory: Path,
+    settings: EncodeSettings,
+    format: str | None = None,
+    provenance: Provenance | None = None,
 ) -> dict[Path, Path]:
     """Maps each output path to its input: a video, image or directory of frames below `directory`.
 
     Args:
         format: the format of all outputs but photos, such as "mov". By default, each input gets a
             format that suits it.
+        provenance: the batch's records, if it has some, so that no file is hashed twice.
 
     Raises:
         UsageError: there are no inputs, two inputs share an output, the directories are nested too
@@ -81,14 +100,21 @@ def list_inputs(
         )
     containers = list_containers(settings)
     chosen = None if format is None else _parse_format(format, containers, settings)
+    provenance = provenance or Provenance()
+    paths = sorted(_walk(directory, output_directory, provenance))
+    named = {path: _name_output(path, chosen, containers, settings) for path in paths}
+    names = {path: name for path, name in named.items() if name}
+    _warn_about_skipped("files that are neither videos nor supported images", named.keys() - names)
+    proxies = _find_proxies(names)
+    _warn_about_skipped("proxies of other inputs", proxies)
+    earlier = {*filter(provenance.is_output, names.keys() - proxies)}
+    if earlier | proxies == names.keys():  # the user has asked for a second pass
+        earlier.clear()
+    _warn_about_skipped("outputs of earlier batches", earlier)
+    for path in proxies | earlier:
+        del names[path]
     inputs: dict[Path, Path] = {}
-    skipped = []
-    sources = sorted(_walk(directory, output_directory))
-    names = {source: _name_output(source, chosen, containers, settings) for source in sources}
     for source, name in (_replace_suffixes(names, chosen) if chosen else names).items():
-        if name is None:
-            skipped.append(source)
-            continue
         output = LiteralPath(output_directory, source.parent.relative_to(directory), name)
         if output in inputs:
             raise UsageError(
@@ -100,16 +126,33 @@ def list_inputs(
             f"{directory}: contains no videos, images or directories of frames; "
             "choose another directory"
         )
-    if skipped:
-        logger.warning(
-            "skipping the files that are neither videos nor supported images: %s%s",
-            ", ".join(map(str, skipped[:3])),
-            f" and {len(skipped) - 3} more" if len(skipped) > 3 else "",
-        )
     return inputs
 
 
-def _replace_suffixes(names: dict[Path, str | None], suffix: str) -> dict[Path, str | None]:
+def _warn_about_skipped(kind: str, paths: Collection[Path]) -> None:
+    """Logs a warning that names the first few paths, and names the others at the level INFO."""
+    if names := sorted(map(str, paths)):
+        more = f" and {len(names) - 3} more, which --verbose lists" if names[3:] else ""
+        logger.warning("skipping the %s: %s%s", kind, ", ".join(names[:3]), more)
+        for name in names[3:]:
+            logger.info("skipping %s", name)
+
+
+def _find_proxies(paths: Collection[Path]) -> set[Path]:
+    """Returns each `Proxy/NAME` and `NAME_Proxy` whose original lies beside it or one level up."""
+    stems = {path.parent / path.stem for path in paths}
+    proxies = set()
+    for path in paths:
+        stem = re.sub("(?i)_proxy$", "", path.stem)
+        is_apart = path.parent.name.lower() in ("proxy", "proxies")
+        if is_apart or stem != path.stem:
+            above = path.parent.parent if is_apart else path.parent
+            if {above / stem, above / "VIDEO" / stem} & stems:  # Panasonic's P2 has VIDEO/
+                proxies.add(path)
+    return proxies
+
+
+def _replace_suffixes(names: dict[Path, str], suffix: str) -> dict[Path, str]:
     """Shortens each input's output name, such as `a.mp4.mov`, to `a.mov` unless that is taken.
 
     An editor relinks clips by their stems.
@@ -119,7 +162,7 @@ def _replace_suffixes(names: dict[Path, str | None], suffix: str) -> dict[Path, 
         for source, name in names.items()
         if name == source.name + suffix and source.is_file()
     }
-    uses = Counter((path.parent, str(name).casefold()) for path, name in (names | short).items())
+    uses = Counter((path.parent, name.casefold()) for path, name in (names | short).items())
     return names | {
         source: name for source, name in short.items() if uses[source.parent, name.casefold()] == 1
     }
@@ -145,15 +188,16 @@ def _parse_format(format: str, containers: list[str], settings: EncodeSettings) 
     raise UsageError(f"--format: {problem}; choose {', '.join(other[1:] for other in usable)}")
 
 
-def _walk(root: Path, output_directory: Path) -> Iterator[Path]:
-    """Yields the directories of frames in a tree, and all other files that are not hidden.
+def _walk(root: Path, output_directory: Path, provenance: Provenance) -> Iterator[Path]:
+    """Yields the directories of frames in a tree, and all other visible files but byproducts.
 
     Each directory is visited once: under its own name if it lies in the tree, or else by a link.
     """
     visited = {identify_file(output_directory)}
-    waiting = deque([(root, set[str]())])
+    waiting = deque([root])
+    byproducts: set[Path] = set()
     while waiting:
-        directory, sibling_names = waiting.pop()
+        directory = waiting.pop()
         if (identity := identify_file(directory)) in visited:
             continue
         visited.add(identity)
@@ -162,23 +206,22 @@ def _walk(root: Path, output_directory: Path) -> Iterator[Path]:
                 f"{root}: has over {MAX_NESTING} levels of directories, which is the limit; "
                 "choose one of its subdirectories"
             )
-        images = [] if directory == root else list_images(directory)
-        if images and all({file.name, file.stem} & sibling_names for file in images):
-            logger.warning(
-                "skipping %s as an earlier output; if it is not, run it alone", directory
-            )
-            continue
         entries = sorted(directory.glob("[!.]*"))
+        byproducts.update(
+            path for path in entries if _BYPRODUCT.search(path.relative_to(root).as_posix())
+        )
+        entries = [path for path in entries if path not in byproducts]
         files = {path for path in entries if path.is_file()}
-        names = {file.name for file in files}
-        if _are_frames(images):
+        images = [] if directory == root else list_images(directory)
+        # Stylized frames may resemble each other less than their input did.
+        if _are_frames(images) or (len(images) > 1 and provenance.is_output(directory)):
             logger.info("%s: taking its images as the frames of one video", directory)
             yield directory
             files -= set(images)
         yield from files
-        for path in entries:
-            if path.is_dir() and path.suffix != ".vidstyle":
-                (waiting.appendleft if path.is_symlink() else waiting.append)((path, names))
+        for path in filter(Path.is_dir, entries):
+            (waiting.appendleft if path.is_symlink() else waiting.append)(path)
+    _warn_about_skipped("recycle bins, thumbnails, proxies and workspaces", byproducts)
 
 
 def _are_frames(images: list[Path]) -> bool:

@@ -133,6 +133,13 @@ class Provenance:
         )
         return min(map(sorted, changes), key=len)
 
+    def is_output(self, path: Path) -> bool:
+        """Returns whether a batch has written a file or directory, other than as an exact copy."""
+        return any(
+            origin.get("input") != _hash_text(self._hash_files([path]))
+            for origin in self._read_records(path)
+        )
+
     def _read_records(self, output: Path) -> list[Origin]:
         with suppress(OSError, ValueError, TypeError):
             lines = self._find_record(output).read_text().splitlines()
