@@ -128,3 +128,20 @@ def test_estimated_cost_is_close_to_actual_cost(tmp_path):
     _, actual = measure_cost(list, engine.stylize_shot(source.frames()))
     estimate = cost * relative_cost(single_frame, source.info, settings)
     assert estimate == pytest.approx(actual, rel=0.5)
+
+
+def test_corrupt_clip_does_not_end_the_sheet_of_a_batch(tmp_path, monkeypatch, caplog):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "in").mkdir()
+    for name in "a.mp4", "b.png":
+        (tmp_path / "in" / name).write_bytes(b"corrupt")
+    (tmp_path / "looks.toml").write_text('style_weight = 0\n[[shots]]\nat = "1f"\nstrength = 0.5')
+    command = ["in", "--batch", "--preview-shots", "--config", "looks.toml"]
+    assert cli.main(command) == 1
+    assert not (tmp_path / "in.shots.png").exists()
+    make_clip(tmp_path / "in" / "c.mp4", 2)
+    make_style(tmp_path / "in" / "photo.png")
+    caplog.clear()
+    assert cli.main(command) == 1
+    assert (tmp_path / "in.shots.png").exists()
+    assert [message.split(":")[0] for message in caplog.messages] == ["a.mp4", "b.png"]

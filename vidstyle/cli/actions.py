@@ -165,6 +165,7 @@ def _run_shot_preview(arguments: argparse.Namespace, progress: Progress) -> str:
     from vidstyle.pipeline.batch_inputs import list_inputs
     from vidstyle.pipeline.job import Job
     from vidstyle.pipeline.preview import preview_shots
+    from vidstyle.pipeline.provenance import drop_video_settings
 
     source, styles = to_path(arguments.source), to_paths(arguments.styles)
     settings = settings_of(arguments)
@@ -175,6 +176,8 @@ def _run_shot_preview(arguments: argparse.Namespace, progress: Progress) -> str:
         others = (path for path in paths if identify_file(path) != identify_file(sheet))
         sources = {str(path.relative_to(source)): path for path in others}
     jobs = {name: Job.from_paths(path, styles, sheet, settings) for name, path in sources.items()}
+    if arguments.batch:
+        jobs = {name: drop_video_settings(job) for name, job in jobs.items()}
     count = preview_shots(jobs, progress, overwrite)
     advice = "To change a shot, add [[shots]] with its `at` to the file of --config."
     return f"Wrote {sheet} with {count} shot{'s' * (count > 1)}. {advice}"

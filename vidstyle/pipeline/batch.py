@@ -4,6 +4,7 @@ import logging
 import traceback
 from collections.abc import Generator, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -83,17 +84,9 @@ def stylize_batch(
     if format and "video input" in unmet_needs:
         logger.warning("ignoring --format, since %s has only photos", directory)
     report_blend(jobs[0], directory)
-    pending, outputs, failures = [], [], {}
-
-    @contextmanager
-    def record_failure(job: Job) -> Iterator[None]:
-        try:
-            yield
-        except Exception as error:  # a corrupt file must not stop the batch
-            logger.error("%s: %s", job.source.name, error)
-            traceback.clear_frames(error.__traceback__)  # frees the failed job's memory
-            failures[job.source] = error
-
+    pending, outputs = [], []
+    failures: dict[Path, Exception] = {}
+    record_failure = partial(catch_failure, failures)
     for given in jobs:
         job = drop_video_settings(given)
         with record_failure(job):
@@ -147,6 +140,17 @@ def stylize_batch(
             failures,
         )
     return outputs
+
+
+@contextmanager
+def catch_failure(failures: dict[Path, Exception], job: Job) -> Iterator[None]:
+    """Logs an exception of a job, and stores the exception in `failures` under the job's input."""
+    try:
+        yield
+    except Exception as error:  # a corrupt file must not stop the batch
+        logger.error("%s: %s", job.source.name, error)
+        traceback.clear_frames(error.__traceback__)  # frees the failed job's memory
+        failures[job.source] = error
 
 
 def _check_up_to_date(job: Job, provenance: Provenance) -> None:

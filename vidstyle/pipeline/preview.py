@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Container, Mapping, Sequence
+from contextlib import nullcontext
 from dataclasses import replace
+from functools import partial
 from itertools import product
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -11,15 +13,16 @@ from typing import TYPE_CHECKING
 import numpy as np
 
 from vidstyle.config.settings import Settings
-from vidstyle.errors import UsageError
+from vidstyle.errors import BatchError, UsageError
 from vidstyle.media.encode import check_file, check_no_overlap, check_parent_writable, output_kind
 from vidstyle.media.images import read_style, write_image
 from vidstyle.media.sequences import existing_frames
 from vidstyle.ops.resize import size_of
+from vidstyle.pipeline.batch import catch_failure
 from vidstyle.pipeline.contact_sheet import check_sheet_size, draw_contact_sheet
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.preparation import prepare_job, prepare_preview
-from vidstyle.pipeline.validation import check_inputs, find_unmet_needs, report_blend
+from vidstyle.pipeline.validation import check_inputs, check_styles, find_unmet_needs, report_blend
 from vidstyle.progress import Progress
 from vidstyle.types import ImageArray, Size
 
@@ -66,6 +69,8 @@ def preview(
         names = [style.name for style in blend if style not in styles]
         jobs[", ".join([*names, preset])] = Job.from_paths(source, blend, sheet, presets[preset])
     _check_jobs([*jobs.values()], sheet, overwrite)
+    for job in jobs.values():
+        check_inputs(job)
     job = next(reversed(jobs.values()))
     check_sheet_size(sheet, len(styles) + 1 + len(jobs), _find_tile_size([*jobs.values()]))
     job.settings.warn_about_ignored(keywords, find_unmet_needs(job))
@@ -105,34 +110,51 @@ def preview_shots(jobs: Mapping[str, Job], progress: Progress, overwrite: bool =
     Raises:
         UsageError: a path or setting is invalid.
         MediaError: an input cannot be read, or the sheet cannot be written.
+        BatchError: some of several jobs failed. The sheet shows the others, if there are any.
     """
     sheet = next(iter(jobs.values())).output
     _check_jobs([*jobs.values()], sheet, overwrite)
-    from vidstyle.pipeline.scans import scan_looks  # loads torch, which takes seconds
-
+    failures: dict[Path, Exception] = {}
+    guard = partial(catch_failure, failures) if len(jobs) > 1 else nullcontext
     shots = {}
     for name, job in jobs.items():
-        # `size` is the tiles', and could move a cut.
-        whole = prepare_job(job.override(size=None), fresh=True)
-        shots[name] = scan_looks(whole, whole.open_sources()[0], None, progress)
-    count, tile_size = sum(map(len, shots.values())), _find_tile_size([*jobs.values()])
-    check_sheet_size(sheet, count, tile_size)
+        with guard(job):
+            check_inputs(job)
+            from vidstyle.pipeline.scans import scan_looks  # loads torch, which takes seconds
+
+            # `size` is the tiles', and could move a cut.
+            whole = prepare_job(job.override(size=None), fresh=True)
+            shots[name] = scan_looks(whole, whole.open_sources()[0], None, progress)
+    count = sum(map(len, shots.values()))
+    tile_size = _find_tile_size([jobs[name] for name in shots]) if shots else (1, 1)
+    check_sheet_size(sheet, max(count, 1), tile_size)
 
     cells: list[tuple[ImageArray, str]] = []
-    for name, job in jobs.items():
-        inputs = _open_preview(job)
-        for number, ((scan, *_), look) in enumerate(shots[name], 1):
-            progress.stage(f"stylizing shot {number} of {name}", len(cells), count)
-            is_prompted = job.settings.mask_track or (job.settings.selected_points and number == 1)
-            index = scan.first if is_prompted else _choose_frame(scan)
-            result = inputs.stylize_frame(index, look, scan.frames)
-            settings = inputs.looks[look].settings
-            image = inputs.finish_preview(result.image, result.frame, settings, look)
-            minutes, seconds = divmod(float(result.frame.time), 60)
-            caption = f'at = "{inputs.source.numbers[index]}f" ({minutes:.0f}:{seconds:04.1f})'
-            cells.append((image, f"{caption}\nshot {number} of {name}"))
-    write_image(sheet, draw_contact_sheet(cells, tile_size))
+    for name in shots:
+        with guard(jobs[name]):
+            inputs = _open_preview(jobs[name])
+            for number, ((scan, *_), look) in enumerate(shots[name], 1):
+                progress.stage(f"stylizing shot {number} of {name}", len(cells), count)
+                image, caption = _stylize_shot(inputs, scan, look)
+                cells.append((image, f"{caption}\nshot {number} of {name}"))
+    if cells:
+        write_image(sheet, draw_contact_sheet(cells, tile_size))
+    if failures:
+        others = f", {sheet} shows the others" if cells else ""
+        message = f"{len(failures)} of {len(jobs)} failed{others}; fix the errors above"
+        raise BatchError(message, [sheet] if cells else [], failures)
     return count
+
+
+def _stylize_shot(inputs: JobInputs, scan: ShotScan, look: int) -> tuple[ImageArray, str]:
+    """Returns the finished frame that stands for a shot, and a caption with its position."""
+    settings = inputs.looks[look].settings
+    is_prompted = settings.mask_track or (settings.selected_points and not scan.first)
+    index = scan.first if is_prompted else _choose_frame(scan)
+    result = inputs.stylize_frame(index, look, scan.frames)
+    image = inputs.finish_preview(result.image, result.frame, settings, look)
+    minutes, seconds = divmod(float(result.frame.time), 60)
+    return image, f'at = "{inputs.source.numbers[index]}f" ({minutes:.0f}:{seconds:04.1f})'
 
 
 def _choose_frame(scan: ShotScan) -> int:
@@ -146,11 +168,11 @@ def _choose_frame(scan: ShotScan) -> int:
 
 
 def _check_jobs(jobs: Sequence[Job], sheet: Path, overwrite: bool) -> None:
-    """Validates the inputs of a preview's jobs, and the path of the sheet."""
+    """Validates the styles of a preview's jobs, and the path of the sheet."""
     if output_kind(sheet) != "image":
         raise UsageError(f"{sheet}: a preview must be an image; use a name that ends in .png")
     for job in jobs:
-        check_inputs(job)
+        check_styles(job)
         check_no_overlap(job.outputs, job.inputs)
     check_parent_writable(sheet)
     check_file(sheet, overwrite)
