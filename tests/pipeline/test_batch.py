@@ -10,6 +10,7 @@ from pathlib import Path
 import av
 import numpy as np
 import pytest
+from av.stream import Disposition
 from PIL import Image
 
 from tests.clips import make_clip, moving
@@ -422,3 +423,22 @@ def test_input_that_equals_its_output_stays_an_input(photo_batch):
     assert output.read_bytes() == Path("in/photo.png").read_bytes()
     shutil.copy("a.png", "in")
     assert list_names(Path("in")) == ["a.png", "photo.png"]
+
+
+@pytest.mark.parametrize(
+    ("name", "format", "has_cover"),
+    [("b.mov", "mov", False), ("b.mp4", "mp4", True), ("b.avi", "mp3", False)],
+)
+def test_audio_is_left_out_whatever_its_suffix(name, format, has_cover, tmp_path, caplog):
+    make_clip(tmp_path / "a.mp4", 1, audio="aac")
+    with av.open(str(tmp_path / name), "w", format) as container:
+        audio = container.add_stream("mp3", 48000)
+        if has_cover:
+            cover = container.add_stream("png", width=16, height=16, pix_fmt="rgb24")
+            cover.disposition = Disposition.attached_pic
+            container.mux(cover.encode(av.VideoFrame(16, 16, "rgb24")) + cover.encode())
+        samples = av.AudioFrame.from_ndarray(np.zeros((2, 9600), np.float32), "fltp", "stereo")
+        samples.rate = 48000
+        container.mux(audio.encode(samples) + audio.encode())
+    assert list_names(tmp_path) == ["a.mp4"]
+    assert name in caplog.text

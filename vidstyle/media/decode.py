@@ -274,8 +274,6 @@ class VideoHeader(NamedTuple):
     size: Size
     """(height, width) with square pixels, before any crop or rotation."""
     has_alpha: bool
-    is_cover: bool
-    """Whether the stream is only the cover art of an audio file."""
 
 
 def probe_video(path: Path) -> VideoHeader:
@@ -287,9 +285,18 @@ def probe_video(path: Path) -> VideoHeader:
                 check_file_size(path, (int(match[2]), int(match[1])))
         check_file_size(path, (codec.height, codec.width))
         is_transparent = _has_side_alpha(stream) or bool(codec.format and has_alpha(codec.format))
-        is_cover = bool(stream.disposition & Disposition.attached_pic)
         size = _stretch(path, (codec.height, codec.width), _sample_aspect_ratio(stream))
-        return VideoHeader(size, is_transparent, is_cover)
+        return VideoHeader(size, is_transparent)
+
+
+def is_audio_only(path: Path) -> bool:
+    """Returns whether a file has audio, and no video stream other than cover art."""
+    demuxers = f"{_ALLOWED_DEMUXERS},wav,w64,aiff,caf,flac,mp3,aac,ac3"
+    options = {"protocol_whitelist": "file", "format_whitelist": demuxers}
+    with suppress(av.FFmpegError, OSError), av.open(f"file:{path}", options=options) as container:
+        covers = (video.disposition & Disposition.attached_pic for video in container.streams.video)
+        return bool(container.streams.audio) and all(covers)
+    return False
 
 
 def _sample_aspect_ratio(stream: VideoStream) -> Fraction:

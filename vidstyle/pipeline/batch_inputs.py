@@ -15,7 +15,7 @@ import numpy as np
 from vidstyle.config.sections import EncodeSettings
 from vidstyle.errors import MediaError, TooLargeError, UsageError
 from vidstyle.limits import MAX_NESTING
-from vidstyle.media.decode import probe_video
+from vidstyle.media.decode import is_audio_only, probe_video
 from vidstyle.media.encode import output_kind
 from vidstyle.media.image_headers import READABLE_SUFFIXES
 from vidstyle.media.images import (
@@ -280,16 +280,14 @@ def _name_output(
     suffix = source.suffix.lower()
     if suffix in READABLE_SUFFIXES:
         return _name_image_output(source, chosen, containers)
+    if is_audio_only(source):
+        return None
     has_alpha = False
     try:
-        header = probe_video(source)
+        has_alpha = probe_video(source).has_alpha
     except MediaError as error:  # the job reports the error when it runs
         if suffix not in VIDEO_SUFFIXES and not isinstance(error, TooLargeError):
             return None
-    else:
-        if header.is_cover and suffix not in VIDEO_SUFFIXES:
-            return None
-        has_alpha = header.has_alpha
     return _add_suffix(source, chosen or _choose_container(suffix, has_alpha, containers, settings))
 
 
