@@ -1,5 +1,7 @@
 """Tests of batch processing."""
 
+import base64
+import json
 import os
 import shutil
 from functools import partial
@@ -8,6 +10,7 @@ from pathlib import Path
 import av
 import numpy as np
 import pytest
+from av.stream import Disposition
 from PIL import Image
 
 from tests.clips import make_clip, moving
@@ -21,10 +24,11 @@ from tests.pipeline.helpers import (
     write_png,
 )
 from tests.scenes import procedural_image
-from vidstyle import stylize_batch
+from vidstyle import stylize, stylize_batch
 from vidstyle.config.sections import EncodeSettings
 from vidstyle.errors import BatchError, UsageError
 from vidstyle.media.source import open_source
+from vidstyle.paths import find_cache_directory
 from vidstyle.pipeline.batch_inputs import list_inputs
 
 
@@ -43,9 +47,6 @@ def test_batch_stylizes_each_valid_input_once(
     first.save(inputs / "sticker.png", save_all=True, append_images=[second])
     (inputs / "broken.mp4").write_bytes(b"not a video")
     (inputs / "notes.txt").write_text("not an input")
-    (inputs / "earlier output").mkdir()
-    first.save(inputs / "earlier output" / "sticker.png")
-    first.save(inputs / "earlier output" / "photo.jp2.png")
     with pytest.raises(BatchError, match="1 of 5 failed"):
         stylize_batch(inputs, style, tmp_path / "out", **FAST_KEYWORDS)
     assert "broken.mp4" in caplog.text
@@ -190,10 +191,10 @@ def test_photos_on_one_background_are_no_frames(tmp_path):
 
 def test_video_is_taken_whatever_its_suffix(tmp_path, caplog):
     clip = make_clip(tmp_path / "a.mp4", 1)
-    for name in "b.lrv", "c":
+    for name in "b.insv", "c":
         shutil.copy(clip, tmp_path / name)
     (tmp_path / "notes.txt").write_text("not an input")
-    assert list_names(tmp_path) == ["a.mp4", "b.lrv.mp4", "c.mp4"]
+    assert list_names(tmp_path) == ["a.mp4", "b.insv.mp4", "c.mp4"]
     (warning,) = caplog.messages
     assert warning.endswith("notes.txt")
 
@@ -296,3 +297,148 @@ def test_others_are_called_completed_only_if_there_are_some(tmp_path):
     write_png(tmp_path / "a.png", moving(0))
     with pytest.raises(BatchError, match="1 of 2 failed, the others were completed; fix"):
         batch()
+
+
+@pytest.fixture
+def photo_batch(tmp_path, monkeypatch):
+    """Runs a batch of one photo, given the styles and settings. There are `a.png` and `b.png`."""
+    monkeypatch.chdir(tmp_path)
+    Path("in").mkdir()
+    for number, name in enumerate(["in/photo.png", "a.png", "b.png"]):
+        write_png(Path(name), procedural_image(32, 48, seed=number))
+    return partial(stylize_batch, "in", output_directory="out", style_weight=0)
+
+
+@pytest.mark.parametrize(
+    "keywords",
+    [
+        {"keyframe_interval": 6, "loop": True, "follow_light": False, "render_size": 16},
+        {"start": 1, "end": 2, "cuts": ["5f"], "fps": 12, "flow": "raft", "mask_invert": True},
+        {"shots": [{"at": "5f", "style": "b.png"}, {"at": 0, "temporal_weight": 0}]},
+        {"style_schedule": "0s: a.png, 2s: b.png, 3s: none", "style_fade": 2},
+    ],
+)
+def test_setting_of_videos_neither_outdates_nor_fails_a_photo(keywords, photo_batch):
+    styles = [] if "style_schedule" in keywords else ["a.png"]
+    (output,) = photo_batch("a.png")
+    assert photo_batch(styles, **keywords) == []
+    assert photo_batch(styles, overwrite=True, **keywords) == [output]
+
+
+@pytest.mark.parametrize(
+    "keywords",
+    [
+        {"style_schedule": "0s: b.png, 2s: a.png"},
+        {"style_schedule": "0s: none, 2s: a.png"},
+        {"style_schedule": "0s: a.png", "shots": [{"at": "0f", "style": "b.png"}]},
+    ],
+)
+def test_look_of_the_first_frame_outdates_a_photo(keywords, photo_batch):
+    photo_batch("a.png")
+    with pytest.raises(BatchError, match="1 of 1") as raised:
+        photo_batch([], **keywords)
+    assert "is outdated" in str(*raised.value.failures.values())
+
+
+def test_setting_of_videos_outdates_the_video_beside_a_photo(photo_batch):
+    clip = make_clip(Path("in/z.mp4"), 3)
+    photo_batch([], end="2f")
+    assert open_source(Path("out/z.mp4")).info.frames == 2
+    with pytest.raises(BatchError) as raised:
+        photo_batch([])
+    assert [*raised.value.failures] == [clip]
+
+
+def test_record_that_release_1_8_0_wrote_stays_valid(photo_batch):
+    """The output and the record are those of the release, for the same call."""
+    for number, name in enumerate(["in/photo.ppm", "a.ppm", "b.ppm"]):
+        Path(name).write_bytes(b"P6 32 32 255 " + bytes([number]) * 3072)
+    Path("in/photo.png").unlink()
+    Path("out").mkdir()
+    output = (
+        "iVBORw0KGgoAAAANSUhEUgAAACAAAAAgCAIAAAD8GO2jAAAAIElEQVR4AWIY"
+        "BaNgFIyCUTAKRsEoGAWjYBSMAsCgIQAADCAAAUcacGEAAAAASUVORK5CYII="
+    )
+    Path("out/photo.ppm.png").write_bytes(base64.b64decode(output))
+    record = find_cache_directory() / "outputs" / "8611c9d6fd76ef9eee77bebbb4f05df0.jsonl"
+    record.parent.mkdir(parents=True)
+    record.write_text(
+        json.dumps(
+            {
+                "--seed": "f55066853cd2d887d238ab27e85e6eb9",
+                "--keyframe-interval": "2c033fa52e87428ff3360bcf78c164b8",
+                "--style-weight": "33caa55e49959e13b6a7e7cc2556a2fd",
+                "--style-schedule": "983355596199960da18ec891cf6b954d",
+                "input": "c81be4629dd7b36e3edd49e4f8b5c67e",
+                "style": "a90a5c7e5b5abea0c21b3962c59d1358",
+            }
+        )
+    )
+    batch = partial(photo_batch, [], style_schedule="0s: a.ppm, 2s: b.ppm")
+    assert batch(seed=3, keyframe_interval=6) == batch(seed=3) == []
+    with pytest.raises(BatchError) as raised:
+        batch(seed=4)
+    assert "changed: --seed;" in str(*raised.value.failures.values())
+
+
+BYPRODUCTS = """$RECYCLE.BIN/S-1-5/a.mp4 RECYCLER/S-1-5-21/a.mp4 #recycle/a.mp4 @Recycle/a.mp4
+#snapshot/a.mp4 day/@eaDir/a.mp4/SYNOPHOTO_FILM_M.mp4 GL010001.LRV DJI_0001.LRF MVI_0001.THM
+LRV_20240101_120000_11_001.insv M4ROOT/SUB/C0001S03.MP4 M4ROOT/THMBNL/C0001T01.JPG
+Proxy/a.mov a_Proxy.mp4 CONTENTS/PROXY/0001AB.MP4 CONTENTS/ICON/0001AB.BMP"""
+LOOKALIKES = """a.mp4 recycle/a.mp4 Recycler/a.mp4 Trash/a.mp4 thumbnails/a.mp4 sub/a.mp4
+Proxy/b.mp4 c_proxy.mp4 lrv_test.mp4 C0001S03.mp4 CONTENTS/VIDEO/0001AB.mp4"""
+
+
+def test_byproducts_are_left_out_and_named(tmp_path, caplog):
+    clip = make_clip(tmp_path / "clip.mp4", 1)
+    for name in f"{BYPRODUCTS} {LOOKALIKES} .Trash-1000/a.mp4".split():
+        (tmp_path / "in" / name).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(clip, tmp_path / "in" / name)
+    with caplog.at_level("INFO", "vidstyle"):
+        assert {*list_names(tmp_path / "in")} == {*LOOKALIKES.split()}
+    assert all(name.split("/")[0] in caplog.text for name in BYPRODUCTS.split())
+
+
+def test_directory_that_shares_a_name_with_its_parent_is_taken(tmp_path):
+    (tmp_path / "day").mkdir()
+    for number, name in enumerate(["cover.png", "day/cover.png"]):
+        write_png(tmp_path / name, moving(number))
+    assert list_names(tmp_path) == ["cover.png", "day/cover.png"]
+
+
+def test_earlier_outputs_are_inputs_only_on_their_own(inputs, caplog):
+    make_clip(inputs / "a.mp4", 2)
+    write_png(inputs / "b.png", moving(0))
+    stylize_batch(inputs, [], inputs / "first", style_weight=0, size=32)
+    names = ["a.mp4", "b.png", "shot_1"]
+    assert list_names(inputs / "first") == names
+    make_clip(inputs / "first" / "new.mp4", 3)
+    assert {*list_names(inputs)} == {*names, "first/new.mp4"}
+    assert "outputs of earlier batches" in caplog.text
+
+
+def test_input_that_equals_its_output_stays_an_input(photo_batch):
+    shutil.copy(stylize("a.png", [], "copy.png", style_weight=0), "in/photo.png")
+    (output,) = photo_batch([])
+    assert output.read_bytes() == Path("in/photo.png").read_bytes()
+    shutil.copy("a.png", "in")
+    assert list_names(Path("in")) == ["a.png", "photo.png"]
+
+
+@pytest.mark.parametrize(
+    ("name", "format", "has_cover"),
+    [("b.mov", "mov", False), ("b.mp4", "mp4", True), ("b.avi", "mp3", False)],
+)
+def test_audio_is_left_out_whatever_its_suffix(name, format, has_cover, tmp_path, caplog):
+    make_clip(tmp_path / "a.mp4", 1, audio="aac")
+    with av.open(str(tmp_path / name), "w", format) as container:
+        audio = container.add_stream("mp3", 48000)
+        if has_cover:
+            cover = container.add_stream("png", width=16, height=16, pix_fmt="rgb24")
+            cover.disposition = Disposition.attached_pic
+            container.mux(cover.encode(av.VideoFrame(16, 16, "rgb24")) + cover.encode())
+        samples = av.AudioFrame.from_ndarray(np.zeros((2, 9600), np.float32), "fltp", "stereo")
+        samples.rate = 48000
+        container.mux(audio.encode(samples) + audio.encode())
+    assert list_names(tmp_path) == ["a.mp4"]
+    assert name in caplog.text

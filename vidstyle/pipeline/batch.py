@@ -4,7 +4,7 @@ import logging
 import traceback
 from collections.abc import Generator, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
-from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -18,7 +18,7 @@ from vidstyle.media.sequences import (
 from vidstyle.paths import PathLike, to_path, to_paths
 from vidstyle.pipeline.batch_inputs import list_inputs
 from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.provenance import Provenance
+from vidstyle.pipeline.provenance import Provenance, drop_video_settings
 from vidstyle.pipeline.run import run_job, to_progress
 from vidstyle.pipeline.validation import (
     check_limits,
@@ -72,7 +72,8 @@ def stylize_batch(
     directory, styles = to_path(directory), to_paths(style)
     output_directory = output_path(output_directory)
     progress = to_progress(progress)
-    sources = list_inputs(directory, output_directory, settings, format)
+    provenance = Provenance()
+    sources = list_inputs(directory, output_directory, settings, format, provenance)
     jobs = [Job.from_paths(source, styles, output, settings) for output, source in sources.items()]
     check_styles(jobs[0])
     inputs = {path for job in jobs for path in job.inputs}
@@ -83,22 +84,14 @@ def stylize_batch(
     if format and "video input" in unmet_needs:
         logger.warning("ignoring --format, since %s has only photos", directory)
     report_blend(jobs[0], directory)
-    provenance = Provenance()
-    pending, outputs, failures = [], [], {}
-
-    @contextmanager
-    def record_failure(job: Job) -> Iterator[None]:
-        try:
-            yield
-        except Exception as error:  # a corrupt file must not stop the batch
-            logger.error("%s: %s", job.source.name, error)
-            traceback.clear_frames(error.__traceback__)  # frees the failed job's memory
-            failures[job.source] = error
-
-    for job in jobs:
+    pending, outputs = [], []
+    failures: dict[Path, Exception] = {}
+    record_failure = partial(catch_failure, failures)
+    for given in jobs:
+        job = drop_video_settings(given)
         with record_failure(job):
             if not overwrite and _is_finished(job):
-                _check_up_to_date(job, provenance)
+                _check_up_to_date(given, provenance)
                 continue
             if job.output.is_symlink():  # the user has named only the directory
                 raise UsageError(f"{job.output} is a link; delete it, or stylize this input alone")
@@ -128,7 +121,7 @@ def stylize_batch(
                 if submission_error is not None:
                     raise submission_error
                 origin = provenance.describe(job)  # a style may be saved again during the job
-                local_job = replace(job, settings=settings)
+                local_job = job.override(device=settings.device)
                 output = run_job(
                     local_job,
                     progress,
@@ -147,6 +140,17 @@ def stylize_batch(
             failures,
         )
     return outputs
+
+
+@contextmanager
+def catch_failure(failures: dict[Path, Exception], job: Job) -> Iterator[None]:
+    """Logs an exception of a job, and stores the exception in `failures` under the job's input."""
+    try:
+        yield
+    except Exception as error:  # a corrupt file must not stop the batch
+        logger.error("%s: %s", job.source.name, error)
+        traceback.clear_frames(error.__traceback__)  # frees the failed job's memory
+        failures[job.source] = error
 
 
 def _check_up_to_date(job: Job, provenance: Provenance) -> None:
