@@ -11,7 +11,7 @@ from PIL.PngImagePlugin import PngInfo
 from tests.clips import Extras, make_clip, quadrants, read_packets
 from tests.media.helpers import convert
 from vidstyle.media.images import write_image
-from vidstyle.media.privacy import filter_tags, has_position
+from vidstyle.media.privacy import filter_tags, has_position, is_telemetry
 
 POSITIONS = [
     "F/2.8, SS 100, ISO 100, GPS (1.2345, 54.3210, 19), D 2.1m",
@@ -262,3 +262,16 @@ def test_free_text_of_a_photo_stays_behind(tmp_path, suffix, caplog):
     assert b"SECRET" not in convert(source, tmp_path / f"a{suffix}").read_bytes()
     (warning,) = caplog.messages
     assert "comments (for privacy)" in warning
+
+
+@pytest.mark.parametrize(
+    ("cues", "expected"),
+    [
+        (["Anna Smith 1950-2020"], False),
+        (["24.12.2019", "Call 0800 123 4567"], False),
+        (["54.321 1.234 12 m"], True),
+        (["Breite 48.85837 Länge 2.29448", "REC"] * 2, True),
+    ],
+)
+def test_short_tracks_are_told_from_telemetry(cues, expected):
+    assert is_telemetry(cues) == expected

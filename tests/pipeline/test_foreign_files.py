@@ -115,8 +115,15 @@ def test_file_with_a_hard_link_is_not_rewritten(name):
     assert cli.main([*COMMAND, "-o", "out.mp4", "-y"]) == (2 if name == "lock" else 0)
 
 
+def stop_keeping(directory):
+    """Turns a kept workspace into that of a job which was killed just before its end."""
+    workspace = Workspace(directory)
+    workspace.write_layout(workspace.read_layout().model_copy(update={"is_kept": False}))
+
+
 def test_workspace_resumes_after_a_backup_with_hard_links_and_a_visit_of_a_file_manager():
     run(keep_workspace=True)
+    stop_keeping(WORKSPACE)
     shutil.copytree(WORKSPACE, "backup", copy_function=os.link)
     backup = read_tree("backup")
     for name in ".DS_Store", "chunks/Thumbs.db", "frames/0000001 copy.png":
@@ -134,6 +141,7 @@ def test_job_deletes_only_its_own_files(output, options):
     workspace = Path(f"{output}.vidstyle")
     job = partial(stylize, "clip.mp4", [], output, style_weight=0, overwrite=True)
     job(keep_workspace=True)
+    stop_keeping(workspace)
     names = {"a.psd", "notes/a.txt", "chunks/best.mp4", "chunks/.git/HEAD", "masks/0/mine.png"}
     for name in names:
         write_precious(workspace / name)

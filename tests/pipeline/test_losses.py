@@ -2,16 +2,17 @@
 
 import json
 from fractions import Fraction
+from functools import partial
 
 import av
 import numpy as np
 import pytest
 import torch
 
-from tests.pipeline.helpers import Interrupted, Recorder, make_style, read_stack
+from tests.pipeline.helpers import Interrupted, Recorder, make_style, make_video, read_stack
 from tests.pipeline.test_revisions import SHOTS, Film
 from tests.scenes import Scene
-from vidstyle import MediaError, UsageError, WeightsError, stylize
+from vidstyle import BatchError, MediaError, UsageError, WeightsError, stylize, stylize_batch
 from vidstyle.limits import MAX_STYLES
 from vidstyle.networks.weights import _read_state, weights_file
 
@@ -28,6 +29,7 @@ def film(tmp_path):
         {"end": "2f"},
         {"start": "3f", "keep_workspace": False},
         {"end": "4f", "style_weight": 2},
+        {"end": "60s", "seed": 2},
     ],
 )
 def test_kept_workspace_outlasts_other_jobs(film, keywords):
@@ -52,19 +54,27 @@ def test_trial_leaves_an_interrupted_job(film, caplog):
     assert not film.workspace.exists()
 
 
-def test_revisions_of_one_range_replace_each_other(film):
-    for weight in 1, 2:
-        film.run(end="3f", style_weight=weight)
-    assert len([*film.workspace.glob("frames/*.png")]) == 3
-
-
 def test_refused_fresh_job_deletes_nothing(film):
     film.run()
     with pytest.raises(UsageError, match="name the same shot"):
         film.run(fresh=True, shots=[{"at": "1f"}, {"at": "2f"}])
     with pytest.raises(WeightsError):
         film.run(fresh=True, model=film.style)
+    with pytest.raises(UsageError, match="cuda:99"):
+        film.run(fresh=True, workers=2, device="cuda:99")
     assert not film.run().frames
+
+
+@pytest.mark.parametrize("workers", [None, 1])
+def test_refused_fresh_batch_deletes_nothing(tmp_path, workers):
+    (tmp_path / "in").mkdir()
+    make_video(tmp_path / "in" / "a.mkv")
+    keywords = {"style_weight": 0, "keep_workspace": True, "overwrite": True}
+    run = partial(stylize_batch, tmp_path / "in", [], tmp_path / "out", **keywords)
+    run()
+    with pytest.raises(BatchError):
+        run(fresh=True, workers=workers, shots=[{"at": "1f"}, {"at": "2f"}])
+    assert len([*tmp_path.glob("out/*.vidstyle/frames/*.png")]) == 6
 
 
 @pytest.mark.parametrize(
@@ -107,9 +117,10 @@ def run_timed(film, path):
     return film.run(style_weight=0).frames
 
 
-@pytest.mark.parametrize(("name", "clock"), [("in.mkv", 1000), ("in.mp4", 90000)])
-def test_late_frame_costs_only_its_shot(film, name, clock):
-    for delays in {}, {20: 0.003}:
+@pytest.mark.parametrize(("name", "clock"), [("in.mkv", 1000), ("in.mp4", 1000), ("in.mp4", 90000)])
+@pytest.mark.parametrize("late", [{20: 0.003}, {23: 0.21}])
+def test_late_frame_costs_only_its_shot(film, name, clock, late):
+    for delays in {}, late:
         write_timed(film.directory / name, 24, clock, delays)
         stylized = run_timed(film, film.directory / name)
     assert stylized == [*range(16, 24)]
@@ -126,7 +137,7 @@ def write_as_1_8(film):
 def test_irregular_video_keeps_the_shots_of_1_8(film, monkeypatch):
     write_timed(film.video, 24, 1000, {20: 0.003})
     with monkeypatch.context() as patch:
-        patch.setattr("vidstyle.pipeline.scans.undo_rounding", lambda times, _: times)
+        patch.setattr("vidstyle.pipeline.scans.snap_to_frame_rate", lambda times, _: times)
         patch.setattr("vidstyle.pipeline.scans.__version__", "earlier")
         run_timed(film, film.video)
     write_as_1_8(film)

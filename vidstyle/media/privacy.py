@@ -53,19 +53,22 @@ _POSITION = re.compile(
     |\d[.,]\d\d(\d*\s*[°º˚\ufffd]\W*|\d{2,}\s*[°º˚\ufffd]\D{0,20})
         \d+[.,]\d{2,}\s*[°º˚\ufffd]  # 54.32°, 1.23°
     |[+-]\d\d(\d\d){0,2}(\.\d+[+-]\d{3}|[+-]\d{3,7}/(?!\d))  # ISO 6709: +54.32+001.23/
+    |^\W*\d{1,3}[.,]\d{4,}\W+\d{1,3}[.,]\d{4,}\W*$  # nothing but two precise numbers
     """,
     re.VERBOSE,
 )
 """Pattern of the unambiguous spellings of geographic coordinates. U+FFFD stands for the degree sign
 of another encoding than UTF-8."""
-_PRIVATE_VALUE = re.compile(
-    r"""(serial[ _]?(number|no)|\bs/n|\bsn:)\W{0,3}[a-z]*\d\w{3}|\b(serial|sn)\W{0,3}[a-z]*\d{5}
-    |^\W*\d{1,3}[.,]\d{4,}\W+\d{1,3}[.,]\d{4,}\W*$""",
+_SERIAL_NUMBER = re.compile(
+    r"""(serial[ _]?(number|no)|\bs/n|\bsn:)\W{0,3}[a-z]*\d\w{3}
+    |\b(serial|sn)\W{0,3}[a-z]*\d{5}""",
     re.IGNORECASE | re.VERBOSE,
 )
-"""Pattern of a labelled serial number, or of a tag that is nothing but two precise numbers."""
+"""Pattern of a labelled serial number in a text."""
 _MAX_SPEECH_DIGIT_FRACTION = 1 / 3
 """Largest fraction of digits among the letters and digits of a typical cue of speech."""
+_MAX_CAPTION_CUES = 2
+"""Most cues of a track that may be nothing but dates or telephone numbers, and still be kept."""
 _MIN_POSITION_DIGITS = 7
 """Fewest digits that locate a place within a kilometre. A score or a year has fewer."""
 
@@ -76,16 +79,18 @@ def has_position(text: str) -> bool:
 
 
 def is_telemetry(cues: list[str]) -> bool:
-    """Returns whether most texts of a subtitle track are readings, as in a drone's log."""
-    votes = [_is_reading(text) for text in cues if text.strip()]
-    return sum(votes) > len(votes) / 2
+    """Returns whether the typical text of a subtitle track is a reading, as in a drone's log."""
+    votes = [_is_reading(text, len(cues) > _MAX_CAPTION_CUES) for text in cues if text.strip()]
+    return 2 * sum(votes) > len(votes) or 2 * sum(votes) == len(votes) > _MAX_CAPTION_CUES
 
 
-def _is_reading(text: str) -> bool:
+def _is_reading(text: str, is_log: bool) -> bool:
     digits = sum(map(str.isdecimal, text))
     is_numeric = digits > _MAX_SPEECH_DIGIT_FRACTION * sum(map(str.isalnum, text))
+    has_fraction = re.search(r"(?<![\d.])\d{1,3}[.,]\d{3}", text) is not None  # unlike a date
+    is_numeric &= digits >= _MIN_POSITION_DIGITS and (is_log or has_fraction)
     has_precise_pair = len(re.findall(r"\d[.,]\d{4}", text)) > 1  # long labels dilute the digits
-    return (is_numeric and digits >= _MIN_POSITION_DIGITS) or has_precise_pair or has_position(text)
+    return is_numeric or has_precise_pair or has_position(text)
 
 
 def name_private_tags(tags: Mapping[str, object]) -> Iterator[str]:
@@ -141,4 +146,4 @@ def _is_private(value: object) -> bool:
         texts = [value.decode("utf-16-le", "replace"), value.decode(errors="replace")]
     elif isinstance(value, str):  # Pillow reads UTF-8 as Latin-1
         texts = [value, value.encode("latin-1", "replace").decode(errors="replace")]
-    return any(has_position(text) or _PRIVATE_VALUE.search(text) for text in texts)
+    return any(has_position(text) or _SERIAL_NUMBER.search(text) for text in texts)

@@ -113,7 +113,8 @@ def _strip_markup(text: bytes) -> str:
 def _strip_comments(packet: Packet) -> Packet:
     """Copies a packet without the `{comments}` of ASS and the identifiers and notes of WebVTT."""
     is_ass = stream_of(packet).codec_context.name in _ASS_DECODERS
-    copy = av.Packet(re.sub(rb"\{[^\\{}]*\}", b"", bytes(packet)) if is_ass else bytes(packet))
+    comments = rb"\{[^\\{}]*\}|(?<=\{)[^\\{}]+(?=\\[^{}]*\})"  # alone, or before tags
+    copy = av.Packet(re.sub(comments, b"", bytes(packet)) if is_ass else bytes(packet))
     for name in "stream", "time_base", "pts", "dts", "duration", "is_keyframe":
         setattr(copy, name, getattr(packet, name))
     if settings := packet.get_sidedata("webvtt_settings"):

@@ -9,6 +9,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
 from fractions import Fraction
 from itertools import pairwise
+from statistics import median_low
 from typing import NamedTuple
 
 from vidstyle.config.sections import SourceSettings
@@ -22,8 +23,6 @@ _TIMESTAMP_TOLERANCE_SECONDS = Fraction(1, 1000)
 
 Many containers and phones round timestamps to milliseconds.
 """
-_MAX_EQUAL_ROUNDED_STEPS = 4
-"""Most equal steps in a row between the timestamps of a usual rate that milliseconds must round."""
 _MAX_JITTER_SECONDS = Fraction(1, 20)
 """Largest offset of a frame from a constant rate that counts as jitter, however low the rate is.
 Viewers begin to notice when sound and picture are about this far apart."""
@@ -196,15 +195,22 @@ def has_variable_rate(times: Sequence[Fraction], rate: Fraction) -> bool:
     return any(abs(offset) > tolerance for offset in offsets)
 
 
-def undo_rounding(times: Sequence[Fraction], rate: Fraction) -> Sequence[Fraction]:
-    """Returns the times of some frames as they would be if the rest of the video were regular.
+def find_regular_rate(times: Sequence[Fraction], rate: Fraction) -> Fraction:
+    """Returns the frames per second of a video apart from its irregular timestamps.
 
     Args:
-        rate: the video's nominal frames per second, which one irregular timestamp can falsify.
+        rate: the nominal rate, which a single irregular timestamp can falsify.
     """
-    steps = {later - earlier for earlier, later in pairwise(times)}
-    is_exact = len(times) > _MAX_EQUAL_ROUNDED_STEPS + 1 or any(1000 * step % 1 for step in steps)
-    return times if len(steps) == 1 and is_exact else snap_to_frame_rate(times, rate)
+    steps = [later - earlier for earlier, later in pairwise(times)]
+    usual = median_low(steps or [0])
+    if not usual:
+        return rate
+    regular = [step for step in steps if abs(step - usual) <= _TIMESTAMP_TOLERANCE_SECONDS]
+    whole = Fraction(max(round(len(regular) / sum(regular)), 1))
+    rates = rate, whole, whole * Fraction(1000, 1001)
+    errors = {other: abs(sum(regular) - len(regular) / other) for other in rates}
+    best = min(errors, key=errors.__getitem__)
+    return rate if errors[best] and errors[rate] <= _TIMESTAMP_TOLERANCE_SECONDS else best
 
 
 def snap_to_frame_rate(times: Sequence[Fraction], rate: Fraction) -> Sequence[Fraction]:

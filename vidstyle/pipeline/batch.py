@@ -21,13 +21,13 @@ from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.provenance import Provenance, drop_video_settings
 from vidstyle.pipeline.run import run_job, to_progress
 from vidstyle.pipeline.validation import (
+    check_job,
     check_limits,
     check_styles,
     check_workers,
     find_unmet_needs,
     report_blend,
 )
-from vidstyle.pipeline.workspace import Workspace
 from vidstyle.progress import Progress
 
 logger = logging.getLogger(__name__)
@@ -73,7 +73,9 @@ def stylize_batch(
     output_directory = output_path(output_directory)
     progress = to_progress(progress)
     provenance = Provenance()
-    sources = list_inputs(directory, output_directory, settings, format, provenance)
+    with closing(progress):
+        progress.stage("checking the inputs")
+        sources = list_inputs(directory, output_directory, settings, format, provenance)
     jobs = [Job.from_paths(source, styles, output, settings) for output, source in sources.items()]
     check_styles(jobs[0])
     inputs = {path for job in jobs for path in job.inputs}
@@ -96,8 +98,8 @@ def stylize_batch(
             if job.output.is_symlink():  # the user has named only the directory
                 raise UsageError(f"{job.output} is a link; delete it, or stylize this input alone")
             check_limits(job)
-            if fresh:
-                Workspace(job.workspace_directory).clear()
+            if fresh and workers is not None and job.workspace_directory.exists():
+                check_job(job, overwrite)  # the workers empty the workspace before `run_job`
             pending.append(job)
     job_count = len(pending) + len(failures)
     if skipped_count := len(jobs) - job_count:
@@ -113,7 +115,7 @@ def stylize_batch(
         # The scheduler loads torch.
         from vidstyle.pipeline.scheduler import on_local_device, stylize_on_workers
 
-        ready = stylize_on_workers(pending, workers, progress, keep_workspace)
+        ready = stylize_on_workers(pending, workers, progress, fresh, keep_workspace)
         settings = on_local_device(jobs[0]).settings
     with closing(ready):
         for job, submission_error in ready:
@@ -126,6 +128,7 @@ def stylize_batch(
                     local_job,
                     progress,
                     overwrite,
+                    fresh=fresh and workers is None,
                     keep_workspace=keep_workspace,
                     follows_workers=bool(workers),
                 )

@@ -73,7 +73,7 @@ class Layout(BaseModel):
     is_kept: bool = False
     """Whether any job has had `--keep-workspace`, so that all frames stay."""
     is_trial: bool = False
-    """Whether the job covers a range, and the workspace holds a job with other frames."""
+    """Whether the job covers a range, in a workspace that is kept or holds other frames."""
     converted: frozenset[str] = frozenset()
     """The keys and chunk names of the files of format 1 that no job has reused yet."""
     aliases: dict[str, str] = {}

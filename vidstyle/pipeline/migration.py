@@ -31,7 +31,13 @@ from vidstyle.media.source import choose_render_format
 from vidstyle.paths import delete_file
 from vidstyle.pipeline.chunk_records import ChunkRecord, describe_chunk, name_chunk, read_records
 from vidstyle.pipeline.chunks import ChunkStore
-from vidstyle.pipeline.disk import list_names, read_file, translate_disk_errors, write_text
+from vidstyle.pipeline.disk import (
+    list_names,
+    read_arrays,
+    read_file,
+    translate_disk_errors,
+    write_text,
+)
 from vidstyle.pipeline.fingerprint import hash_weights
 from vidstyle.pipeline.frame_store import FrameStore
 from vidstyle.pipeline.layout import FRAMES_NAME, Layout
@@ -108,6 +114,10 @@ def _complete_layout(workspace: Workspace) -> Layout:
         fingerprints = (shot.fingerprint for shot in layout.shots)
         digests = (values.get(name) for values in fingerprints for name in (FRAMES_NAME, "--model"))
         layout.aliases = dict.fromkeys(filter(None, digests), "")
+        for file in workspace.directory.glob("scans/[!.]*.npz"):  # those of earlier jobs too
+            with suppress(*_MANIFEST_ERRORS):
+                _, digest, _ = json.loads(str(read_arrays(file, "ignoring it")["record"]))
+                layout.aliases[str(digest)] = ""
     elif not (workspace.directory / FORMAT_1_MANIFEST).exists():
         return layout
     # Only `--keep-workspace` has left the frames of an encoded chunk.

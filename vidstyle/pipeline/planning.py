@@ -51,7 +51,7 @@ def plan_job(job: PreparedJob, workspace: Workspace, keep_frames: bool, progress
     layout.is_kept = keep_frames = keep_frames or earlier.is_kept
     if (job.settings.start or job.settings.end) and workspace.list_work():
         has_other_frames = layout.list_frame_digests() != earlier.list_frame_digests()
-        layout.is_trial = earlier.is_trial or has_other_frames
+        layout.is_trial = keep_frames or earlier.is_trial or has_other_frames
     directory, is_single = workspace.chunk_directory, output_kind(job.output) == "image"
     layout.chunks = divide_into_chunks(layout, directory, is_single)
     layout.converted = earlier.converted - layout.list_names()

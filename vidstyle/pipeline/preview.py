@@ -95,6 +95,7 @@ def preview(
 
     originals = [(stylized.frame.image, f"source\nat {float(stylized.frame.time):.1f} s")]
     originals += [(read_style(path), path.name) for path in styles if path.is_file()]
+    check_file(sheet, overwrite)  # a file may have appeared meanwhile
     write_image(sheet, draw_contact_sheet(originals + cells, size_of(stylized.frame.image)))
 
 
@@ -138,6 +139,7 @@ def preview_shots(jobs: Mapping[str, Job], progress: Progress, overwrite: bool =
                 image, caption = _stylize_shot(inputs, scan, look)
                 cells.append((image, f"{caption}\nshot {number} of {name}"))
     if cells:
+        check_file(sheet, overwrite)  # a file may have appeared meanwhile
         write_image(sheet, draw_contact_sheet(cells, tile_size))
     if failures:
         others = f", {sheet} shows the others" if cells else ""

@@ -14,6 +14,7 @@ from functools import cache
 from pathlib import Path
 
 from vidstyle.config.fields import to_flag
+from vidstyle.config.recorded import is_recorded
 from vidstyle.config.sections import FLAG_TABLE, RunSettings
 from vidstyle.config.settings import Settings
 from vidstyle.config.values import NO_STYLE, schedule_entries
@@ -25,7 +26,7 @@ from vidstyle.pipeline.validation import find_unmet_needs
 logger = logging.getLogger(__name__)
 
 Origin = dict[str, str]
-"""The name of an input or of a setting that is not at its default → a digest of its value."""
+"""The name of an input or of a setting that must be recorded → a digest of its value."""
 
 
 def drop_video_settings(job: Job) -> Job:
@@ -64,9 +65,9 @@ class Provenance:
     def describe(self, job: Job) -> Origin:
         """Returns all that the user has given to a job, with each file counted by its content."""
         values = {
-            info.flag: str(value)
+            info.flag: str(getattr(job.settings, key))
             for key, info in FLAG_TABLE.items()
-            if (value := getattr(job.settings, key)) != info.default
+            if is_recorded(job.settings, key)
             and (info.affects_frames or info.section is not RunSettings)
         }
         values |= {"input": self._hash_files([job.source])}

@@ -118,12 +118,12 @@ def run_job(
         inputs = JobInputs(on_local_device(job) if workers else job, progress.step)
         job.render_format.report_enlargement()
         workspace = Workspace(job.workspace_directory)
-        if fresh:
-            start_afresh(inputs.job, progress)
         if workers is not None:
-            [(_, error)] = stylize_on_workers([job], workers, progress, keep_workspace)
+            [(_, error)] = stylize_on_workers([job], workers, progress, fresh, keep_workspace)
             if error is not None:
                 raise error
+        elif fresh:
+            start_afresh(job, progress)
         with workspace:
             try:
                 plan = plan_job(job, workspace, keep_workspace, progress)

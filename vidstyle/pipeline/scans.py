@@ -4,6 +4,7 @@ import hashlib
 import logging
 from collections.abc import Iterable, Iterator
 from fractions import Fraction
+from functools import cache
 from pathlib import Path
 from typing import NamedTuple
 
@@ -12,7 +13,7 @@ from vidstyle.config.sections import SourceSettings
 from vidstyle.config.settings import Settings
 from vidstyle.config.shot_looks import choose_look
 from vidstyle.media.source import Source
-from vidstyle.media.timeline import undo_rounding
+from vidstyle.media.timeline import find_regular_rate, snap_to_frame_rate
 from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
 from vidstyle.pipeline.disk import read_arrays, write_arrays
 from vidstyle.pipeline.layout import make_key
@@ -79,6 +80,8 @@ def scan_shots(
     """Lazily yields each shot: read from the workspace `directory`, or scanned and saved there."""
     info = source.info
     digests: dict[int, bytes] = {}
+    # The input's times are all snapped or all as stored, so each shot's are snapped for its key.
+    find_rate = cache(lambda: find_regular_rate(source.times, info.rate))
 
     def read_frames() -> Iterator[Frame]:
         for frame, digests[frame.index] in source.digested_frames():
@@ -102,7 +105,7 @@ def scan_shots(
             data = b"".join(digest + text for digest, text in zip(pixels, texts, strict=True))
             return hashlib.sha256(data).hexdigest()[:16]
 
-        key, letterbox = hash_frames(undo_rounding(times, info.rate)), make_key(areas)
+        key, letterbox = hash_frames(snap_to_frame_rate(times, find_rate())), make_key(areas)
         return ScannedShot(result, key, letterbox if any(areas) else "", hash_frames(times))
 
     # Cuts depend on the frames before them, so a missing scan needs the video from its start.

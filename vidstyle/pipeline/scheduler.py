@@ -32,7 +32,7 @@ from vidstyle.pipeline.frame_store import FrameStore
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.job_inputs import JobInputs
 from vidstyle.pipeline.local_workers import LocalWorkers
-from vidstyle.pipeline.planning import plan_job
+from vidstyle.pipeline.planning import plan_job, start_afresh
 from vidstyle.pipeline.preparation import PreparedJob, prepare_job
 from vidstyle.pipeline.segments import (
     Segment,
@@ -83,9 +83,9 @@ class _Submission:
     _workers: Workers
     _chunks: ChunkStore
 
-    def __init__(self, job: Job, keep_workspace: bool, warnings: set[str]) -> None:
+    def __init__(self, job: Job, fresh: bool, keep_workspace: bool, warnings: set[str]) -> None:
         self.job = job
-        self._keep_workspace = keep_workspace
+        self._is_fresh, self._keep_workspace = fresh, keep_workspace
         self._warnings = warnings
         """The workers' warnings that have been logged, shared by all jobs of a batch."""
         self.error: Exception | None = None
@@ -102,7 +102,7 @@ class _Submission:
         """Indices of the frames that were finished before the first task was submitted."""
         self._summary = ""
         try:
-            self.job = prepare_job(job)
+            self.job = prepare_job(job, fresh)
             info = check_inputs(self.job)
             self._order = _WorkOrder(_pin_models(self.job), uuid4(), os.getcwd())
         except Exception as error:  # a corrupt input must not stop the other jobs
@@ -123,6 +123,8 @@ class _Submission:
             return
         self._workers, job = workers, self._order.job
         with self._record_error():
+            if self._is_fresh:
+                start_afresh(on_local_device(job), progress)
             workspace = self.lock.enter_context(Workspace(job.workspace_directory))
             self.lock.callback(lambda: workers.stop(self._tasks))
             self._scans, self._chunks, self._summary = plan_job(
@@ -214,7 +216,7 @@ class _Submission:
 
 
 def stylize_on_workers(
-    jobs: Sequence[Job], count: int, progress: Progress, keep_workspace: bool
+    jobs: Sequence[Job], count: int, progress: Progress, fresh: bool, keep_workspace: bool
 ) -> Generator[tuple[Job, Exception | None]]:
     """Has `count` workers stylize and encode jobs into their workspaces, but not join the chunks.
 
@@ -225,7 +227,7 @@ def stylize_on_workers(
     the generator stops the remaining tasks.
     """
     warnings: set[str] = set()
-    submissions = [_Submission(job, keep_workspace, warnings) for job in jobs]
+    submissions = [_Submission(job, fresh, keep_workspace, warnings) for job in jobs]
     device = jobs[0].settings.device
     with ExitStack() as stack:
         workers: Workers
