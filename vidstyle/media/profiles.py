@@ -76,11 +76,11 @@ def _read_tags(image: Any) -> tuple[int, int] | None:
     """Returns the colour tags of a HEIC, PNG or AVIF image, which Pillow does not apply."""
     if nclx := image.info.get("nclx_profile"):
         return nclx["color_primaries"], nclx["transfer_characteristics"]
-    if image.format not in ("PNG", "AVIF") or not (getattr(image, "tile", None) and image.fp):
+    if image.format not in ("PNG", "AVIF") or not getattr(image, "fp", None):
         return None
     position = image.fp.tell()
     image.fp.seek(0)
-    data = image.fp.read(image.tile[0].offset or -1)  # a PNG up to its pixels, or a whole AVIF
+    data = image.fp.read(image.tile[0].offset if image.tile else -1)  # an AVIF has no tile
     image.fp.seek(position)
     if image.format == "PNG":
         match = re.search(rb"\0\0\0\x04cICP(.)(.)", data, re.DOTALL)
