@@ -19,6 +19,7 @@ from typing import Any
 
 import av
 import numpy as np
+from av.codec import find_best_pix_fmt_of_list
 from av.codec.context import Flags
 from av.container import OutputContainer
 from av.video.stream import VideoStream
@@ -90,6 +91,7 @@ _PIX_FMTS: dict[str, tuple[str, ...]] = {
     "libx264rgb": ("rgb24",),
     "png": ("rgb24", "rgba"),
     "qtrle": ("rgb24", "argb"),
+    "v210": ("yuv422p10le",),
     # The entry of a profile takes precedence over the entry of the encoder.
     **dict.fromkeys(("proxy", "lt", "standard", "hq", "dnxhr_hqx"), ("yuv422p10le",)),
     **dict.fromkeys(("4444", "4444xq"), ("yuv444p10le", "yuva444p10le")),
@@ -99,7 +101,7 @@ _PIX_FMTS: dict[str, tuple[str, ...]] = {
 """Default pixel formats, by encoder name or profile name.
 
 The first format is for opaque frames. The second format, if alpha is supported, is for frames with
-alpha. Other encoders get yuv420p, or else the first format that the encoder lists.
+alpha. Other encoders get yuv420p. An encoder that does not list its format gets the closest one.
 """
 _BYTES_PER_PIXEL = 2.5, 0.6, 0.05
 """Rough size of a stylized frame, in bytes per pixel: in a lossless codec such as FFV1, in an
@@ -184,7 +186,7 @@ def choose_encoder(
     """Returns FFmpeg's name of a video's encoder, the encoder's options, and the pixel format.
 
     Raises:
-        ValueError: there is no video encoder with the name that `settings` gives.
+        ValueError: there is no video encoder with the name and pixel format that `settings` gives.
     """
     name = settings.codec or CONTAINERS[output.suffix.lower()][1]
     try:
@@ -197,10 +199,15 @@ def choose_encoder(
     options = dict(_ENCODER_OPTIONS.get(codec, {}))
     if settings.codec_profile is not None:
         options["profile"] = settings.codec_profile
-    listed = [pixel_format.name for pixel_format in encoder.video_formats or ()]
-    fallback = "yuv420p" if "yuv420p" in listed or not listed else listed[0]
-    pix_fmts = _PIX_FMTS.get(options.get("profile", "")) or _PIX_FMTS.get(codec) or (fallback,)
-    pix_fmt = settings.pix_fmt or pix_fmts[-1 if with_alpha else 0]
+    pix_fmts = _PIX_FMTS.get(options.get("profile", "")) or _PIX_FMTS.get(codec) or ("yuv420p",)
+    wanted = av.VideoFormat(settings.pix_fmt or pix_fmts[-1 if with_alpha else 0])
+    listed = [pixel_format.name for pixel_format in encoder.video_formats or [wanted]]
+    pix_fmt = settings.pix_fmt or wanted.name
+    if wanted.name not in listed:
+        if settings.pix_fmt:
+            raise ValueError(f"{codec} does not take {pix_fmt}, only {', '.join(listed)}")
+        closest, _ = find_best_pix_fmt_of_list(listed, wanted, has_alpha(wanted))
+        pix_fmt = closest.name if closest else listed[0]
     if (codec, pix_fmt, settings.codec_profile) == ("prores_ks", "yuv422p10le", None):
         options["global_quality"] = str(_PRORES_QUANTIZER * _LAMBDA_PER_QUANTIZER)
     return codec, options, pix_fmt
@@ -256,7 +263,7 @@ def _add_encoder(
             logger.warning("%s: %s ignores --crf", output, codec)
     context.height, context.width = info.size
     context.pix_fmt = pix_fmt
-    if codec.startswith("libx26"):  # H.264 and HEVC cannot hold half a sample of chroma
+    if context.codec.canonical_name in ("h264", "hevc"):  # they hold no half sample of chroma
         context.width += info.width % 2 * (context.format.chroma_width(2) == 1)
         context.height += info.height % 2 * (context.format.chroma_height(2) == 1)
     context.time_base = stream.time_base = _clock(info)
@@ -264,10 +271,10 @@ def _add_encoder(
     context.colorspace = 0 if is_rgb else BT709
     context.color_range = 2 if is_rgb else 1
     context.color_primaries = context.color_trc = BT709
-    if codec == "libx265":
+    if context.codec.canonical_name == "hevc":
         context.codec_tag = "hvc1"  # required by Apple's players
-        if min(context.width, context.height) <= _X265_BLOCK_PX:
-            context.options["x265-params"] += ":aq-mode=0:cutree=0:weightp=0"
+    if codec == "libx265" and min(context.width, context.height) <= _X265_BLOCK_PX:
+        context.options["x265-params"] += ":aq-mode=0:cutree=0:weightp=0"
     if not allows_reordering(info):
         context.max_b_frames = 0
     context.thread_type = "AUTO"
@@ -303,6 +310,7 @@ def _to_video_frames(
     start = None
     for time, video_frame in parallel_map(convert, frames, threads=math.ceil(thread_count() / 3)):
         start = time if start is None else start
+        video_frame.color_primaries = video_frame.color_trc = BT709  # ProRes ignores the context's
         video_frame.time_base = clock
         video_frame.pts = round((time - start) / clock)
         video_frame.duration = round(1 / info.rate / clock)  # matters for the chunk's last frame
