@@ -3,11 +3,12 @@
 import logging
 import math
 import re
+from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from fractions import Fraction
 from functools import lru_cache
-from itertools import chain, groupby, islice, starmap
+from itertools import chain, groupby, islice, pairwise, starmap
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -34,7 +35,7 @@ from vidstyle.media.color_spaces import (
 from vidstyle.media.cursor import read_ahead
 from vidstyle.media.diagnostics import capture_ffmpeg_log
 from vidstyle.media.image_headers import check_file_size
-from vidstyle.media.timeline import exact_rate, snap_to_frame_rate
+from vidstyle.media.timeline import exact_rate, has_variable_rate, snap_to_frame_rate
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.types import ImageArray, Size
 
@@ -195,7 +196,7 @@ class VideoDecoder:
         """Moves `container` to a seek point at least a second before `time`, given in seconds.
 
         Does nothing if `time` is within the first second, or if seeking is unreliable: in MPEG
-        streams, and in files whose frames lack presentation timestamps.
+        streams, and in files whose presentation timestamps are missing or wrong.
         """
         # MPEG streams have no seek table, so seeking in them can miss frames.
         if time > 1 and not _is_mpeg(container) and not self._is_counted:
@@ -206,14 +207,16 @@ class VideoDecoder:
 
         Returns:
             The start of every frame and the end of the last frame, in seconds, and whether frames
-            must be identified by counting, because the file lacks presentation timestamps.
+            must be identified by counting, because presentation timestamps are missing or wrong.
         """
         default_duration = 1 / self.rate
         name = self._path
         durations: dict[Fraction, Fraction] = {}
         decode_times: list[Fraction] = []
         trimmed_starts: list[Fraction] = []
-        untimed = 0
+        untimed: list[Fraction] = []
+        edits: list[list[tuple[Fraction, Fraction]]] = [[]]
+        previous = None
         end = latest = rest_end = Fraction(0)
         for packet in demux_packets(container, list(container.streams), keeps_empty=True):
             start = _presentation_time(packet)
@@ -231,11 +234,19 @@ class VideoDecoder:
                     first, last = self.audio_span or (start, start)
                     first = max(min(first, start), Fraction(0))
                     self.audio_span = first, max(last, start + duration)
-            if packet.stream is stream and not packet.is_discard:
-                durations[start] = duration
+            if packet.stream is not stream:
+                continue
+            if _begins_edit(container, previous, packet):
+                edits.append([])
+            previous = packet
+            if not packet.is_discard:
                 decode_times.append(time)
-                untimed += packet.pts is None
-            elif packet.stream is stream and start < 0:
+                if packet.pts is None:
+                    untimed.append(max(decode_times[-2:]))  # its own can be missing too
+                else:
+                    durations[start] = duration
+                    edits[-1].append((time, start))
+            elif start < 0:
                 trimmed_starts.append(start)
         count = len(decode_times)
         if not count:
@@ -246,10 +257,17 @@ class VideoDecoder:
             starts = [Fraction(0), *(time + delay for time in decode_times[1:])]
             last_slot_end = min(stream.frames * (stream.time_base or Fraction(0)), end)
             return [*starts, max(starts[-1] + default_duration, last_slot_end)], True
-        if untimed > 1:
+        shown = sorted(start for edit in edits for _, start in edit)
+        if untimed:
+            starts = _insert_untimed(shown, untimed, default_duration)
+            if len(untimed) == 1 or has_variable_rate(starts, self.rate):
+                return [*starts, starts[-1] + durations.get(starts[-1], default_duration)], True
+            # Program streams time only some frames. Stored workspaces are keyed by this grid.
             offset = round(min(filter(None, durations), default=0) / default_duration)
             offset *= _is_mpeg(container)  # other containers begin at 0
             return [(offset + number) * default_duration for number in range(count + 1)], True
+        if (starts := _align_edits([*filter(None, edits)])) != shown:
+            return [*starts, starts[-1] + durations[shown[-1]]], True
         declared = (container.duration or 0) / av.time_base - start_time(container)
         # A lossless trim inside a frame drops the frame, but declares the frame's remaining time.
         cut_frame_seconds = -max(trimmed_starts, default=Fraction(0))
@@ -266,6 +284,43 @@ class VideoDecoder:
             )
         starts = sorted(durations)
         return [*starts, max(starts[-1] + durations[starts[-1]], rest_end)], False
+
+
+def _insert_untimed(
+    starts: Sequence[Fraction], untimed: Iterable[Fraction], duration: Fraction
+) -> list[Fraction]:
+    """Adds frames to ascending start times, each in the first gap after its decoding time."""
+    merged = [*starts]
+    time = min(starts, default=Fraction(0))
+    for earliest in untimed:
+        time = max(time, earliest)
+        index = bisect_left(merged, time - duration / 2)
+        while index < len(merged) and merged[index] < time + duration / 2:
+            time, index = merged[index] + duration, index + 1
+        merged.insert(index, time)
+    return merged
+
+
+def _begins_edit(container: InputContainer, previous: Packet | None, packet: Packet) -> bool:
+    """Returns whether a video packet is the first of a further edit in a MOV's edit list.
+
+    FFmpeg extends each edit to a keyframe on both sides, with packets that are not to be shown.
+    """
+    if previous is None or not packet.is_keyframe or "mov" not in container.format.name:
+        return False
+    is_after_end = previous.is_discard and previous.is_keyframe
+    return is_after_end or decode_time(packet) < decode_time(previous)
+
+
+def _align_edits(edits: Sequence[Sequence[tuple[Fraction, Fraction]]]) -> list[Fraction]:
+    """Returns the frames' start times, given (decoding time, presentation time) for each edit.
+
+    FFmpeg aligns edits by their first decoding time. B-frames delay the presentation by a different
+    time in each edit, so that edits would overlap or leave gaps.
+    """
+    delays = [min(start for _, start in edit) - edit[0][0] for edit in edits]
+    pairs = zip(edits, delays, strict=True)
+    return sorted(start - delay + delays[0] for edit, delay in pairs for _, start in edit)
 
 
 class VideoHeader(NamedTuple):
@@ -396,9 +451,14 @@ def _decode_valid_frames(container: InputContainer, stream: VideoStream) -> Iter
     initial_ratio = _sample_aspect_ratio(stream)
     is_overridden = initial_ratio != decoder.sample_aspect_ratio
     ratios: dict[int | None, Fraction] = {}  # by PTS, since the decoder delays frames
-    for packet in chain(demux_packets(container, [stream]), [None]):  # None flushes
+    packets = chain([None], demux_packets(container, [stream]), [None])  # the last None flushes
+    for previous, packet in pairwise(packets):
         with suppress(av.FFmpegError):  # `VideoDecoder.read` reports the missing frames
-            frames = decoder.decode(packet)
+            frames = []
+            if packet is not None and _begins_edit(container, previous, packet):
+                frames = decoder.decode(None)  # an open GOP must not refer to the edit before
+                decoder.flush_buffers()
+            frames += decoder.decode(packet)
             if packet is not None and not is_overridden:
                 ratios[packet.pts] = decoder.sample_aspect_ratio or initial_ratio
             for frame in frames:
