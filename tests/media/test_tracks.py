@@ -88,7 +88,8 @@ def test_all_audio_tracks_are_copied(tmp_path: Path) -> None:
     [
         ("in.mov", "pcm_s16le", "a.mp4", "aac"),
         ("in.mp4", "aac", "a.webm", "opus"),
-        ("in.mkv", "flac", "a.mov", "aac"),
+        ("in.mkv", "flac", "a.mov", "pcm_s16le"),
+        ("in.mkv", "mp2", "a.mov", "aac"),
     ],
 )
 def test_unsupported_audio_is_transcoded(

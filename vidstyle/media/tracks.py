@@ -1,8 +1,8 @@
 """Copying of audio, subtitles and attached fonts from a source video to the output.
 
 If the output container does not support a codec, audio and text subtitles are transcoded, and other
-streams are dropped. Audio whose channels or sample rate change is transcoded too. `lost_tracks`
-names everything that `mux_with_tracks` does not copy.
+streams are dropped. Audio whose channels or sample rate change is transcoded too, as is PCM, which
+is thus cut at the exact sample. `lost_tracks` names everything that the output lacks.
 """
 
 import io
@@ -11,13 +11,13 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from fractions import Fraction
 from functools import cache, lru_cache
 from heapq import merge
 from typing import Any
 
 import av
 from av.container import InputContainer, OutputContainer
+from av.filter import Graph
 from av.stream import Discard, Stream
 
 from vidstyle.media.decode import (
@@ -41,15 +41,20 @@ _MP4_CODECS = {"aac", "mp3float", "ac3", "eac3", "alac", "mov_text"}
 """Decoder names of the audio and subtitle codecs that players support in MP4."""
 _PLAYABLE_CODECS = {
     "mp4": _MP4_CODECS,
-    "mov": _MP4_CODECS | {"pcm_s16le", "pcm_s16be", "pcm_s24le", "pcm_s24be"},
+    "mov": _MP4_CODECS,
     "webm": {"opus", "vorbis", "webvtt"},
 }
-"""Decoder names of the audio and subtitle codecs that players support, by container format.
+"""Decoder names of the audio and subtitle codecs that are copied, by container format.
 
 Matroska has no entry, and takes every codec that FFmpeg can write to it.
 """
+_PCM_ENCODERS = {"u8": "pcm_u8", "s16": "pcm_s16le", "s32": "pcm_s32le", "flt": "pcm_f32le"}
+"""Encoders that keep every bit in MOV and Matroska, by sample format. Others get 64-bit floats."""
+_FILL_GAPS = "async=1:min_hard_comp=0.03"
+"""Options of `aresample` that fill gaps of over 30 ms with silence, and drop such overlaps.
+MOV times uncompressed audio by counting its samples."""
 _LAYOUTS = {1: "mono", 2: "stereo", 6: "5.1", 8: "7.1"}
-"""Channel layouts of transcoded audio, by channel count. Other counts are mixed down to stereo."""
+"""Channel layouts of AAC and Opus, by channel count. Other counts are mixed down to stereo."""
 _FONT = re.compile(r"font|opentype|truetype|\.(tt[fc]|otf|woff2?)$", re.IGNORECASE)
 """Pattern of the media type or the file name of an attached font. Other attachments, such as a
 photo or a GPS log, can hold a position."""
@@ -77,8 +82,9 @@ def lost_tracks(
             continue
         if container is None or not _is_kept(stream, container):
             yield "other video tracks" if stream.type == "video" else f"{stream.type} tracks"
-    if container and {*_plan_transcoding(container, info, index).values()} - _LAYOUTS.keys():
-        yield "audio channels"
+    for number, channels in _plan_transcoding(container, info, index).items() if container else ():
+        if channels not in _LAYOUTS and not _choose_pcm(source.streams[number], container):
+            yield "audio channels"
     if index.has_late_streams:
         yield "tracks that begin mid-file"
     yield from lost_metadata(source, container, info)
@@ -89,7 +95,7 @@ def lost_tracks(
 def warn_about_transcoding(source: InputContainer, container: str, info: MediaInfo) -> None:
     """Logs a warning for each audio stream that is transcoded, where a user expects a copy.
 
-    No copy is expected of a codec other than Opus and Vorbis in WebM.
+    No copy is expected of a codec other than Opus and Vorbis in WebM. PCM counts as a copy.
 
     Args:
         container: FFmpeg's name of the output format.
@@ -100,7 +106,7 @@ def warn_about_transcoding(source: InputContainer, container: str, info: MediaIn
         name = stream.codec_context.name
         if _can_copy(stream, container):
             reason = "its channels, sample rate or profile change within the file"
-        elif container != "webm":
+        elif container != "webm" and not _choose_pcm(stream, container):
             reason = f"players lack {name} in {container.upper()}; to copy it, write .mkv"
         else:
             continue
@@ -127,8 +133,21 @@ def _is_kept(stream: Any, container: str) -> bool:
 
 
 def _can_copy(stream: Any, container: str) -> bool:
-    """Returns whether players support the codec of a source stream in this container format."""
-    return stream.codec_context.name in _playable_codecs(container)
+    """Returns whether the packets of a source stream can be copied into this container format."""
+    name = stream.codec_context.name
+    playable = _PLAYABLE_CODECS.get(container) or _writable_codecs(container)
+    return name in playable and not name.startswith("pcm_")
+
+
+def _choose_pcm(stream: Any, container: str | None) -> str | None:
+    """Returns the encoder that keeps the samples of lossless audio, or None for AAC or Opus."""
+    codec, sample_format = stream.codec_context.codec, stream.codec_context.format
+    is_pcm = codec.name.startswith("pcm_")
+    if container not in ("mov", "matroska") or (codec.lossy and not is_pcm) or not sample_format:
+        return None
+    if is_pcm and codec.name in _writable_codecs(container):
+        return str(codec.name)
+    return _PCM_ENCODERS.get(sample_format.packed.name, "pcm_f64le")
 
 
 def _list_subtitles(source: InputContainer, container: str) -> list[Any]:
@@ -140,7 +159,7 @@ def _list_subtitles(source: InputContainer, container: str) -> list[Any]:
 def _plan_transcoding(container: str, info: MediaInfo, _index: VideoDecoder) -> dict[int, int]:
     """Returns the largest channel count of each audio stream to transcode, by stream index.
 
-    A stream is transcoded if its codec is not playable in the container format. A container also
+    A stream is transcoded if its codec cannot be copied into the container format. A container also
     holds only one configuration, so the selected range is decoded, and a stream is transcoded if
     its channels, sample rate or profile differ from the stream's header anywhere.
 
@@ -156,6 +175,8 @@ def _plan_transcoding(container: str, info: MediaInfo, _index: VideoDecoder) -> 
         declared = {stream: describe(stream.codec_context) for stream in streams}
         found = defaultdict(set)
         for packet in _demux_audio(source, streams, info):
+            if not _is_in_range(packet, info):
+                continue
             with suppress(av.FFmpegError):  # a damaged packet has no configuration
                 packet.decode()
                 found[packet.stream].add(describe(stream_of(packet).codec_context))
@@ -167,10 +188,10 @@ def _plan_transcoding(container: str, info: MediaInfo, _index: VideoDecoder) -> 
 
 
 @cache
-def _playable_codecs(container: str) -> set[str]:
-    """Returns the names of the codecs that can be copied into this container format."""
+def _writable_codecs(container: str) -> set[str]:
+    """Returns the names of the codecs that FFmpeg can write to this container format."""
     with av.open(io.BytesIO(), "w", format=container) as output:
-        return _PLAYABLE_CODECS.get(container) or output.supported_codecs
+        return output.supported_codecs
 
 
 # Packets --------------------------------------------------------------------------------------
@@ -234,7 +255,11 @@ def _add_track(output: OutputContainer, stream: Any, channels: int | None) -> An
         channels: the number of audio channels to transcode, or None to copy the stream.
     """
     track: Any
-    if channels:
+    if channels and (pcm := _choose_pcm(stream, output.format.name)):
+        codec = stream.codec_context
+        layout = codec.layout if channels == codec.channels else f"{channels}c"
+        track = output.add_stream(pcm, rate=codec.rate, layout=layout)
+    elif channels:
         encoder = "libopus" if output.format.name == "webm" else "aac"
         layout = _LAYOUTS.get(channels, "stereo")
         track = output.add_stream(encoder, rate=48000, layout=layout)
@@ -250,12 +275,21 @@ def _add_track(output: OutputContainer, stream: Any, channels: int | None) -> An
 def _demux_audio(
     source: InputContainer, streams: Sequence[Stream], info: MediaInfo
 ) -> Iterator[Packet]:
-    """Yields the packets of audio streams in the selected range, with the decoder's pre-roll."""
+    """Yields the packets of audio streams in and around the selected range."""
     index = index_video(info.path)
     index.seek(source, info.file_start - index.interleave_delta)
+    started = set()
     for packet in demux_until_end(source, streams, info):
-        if -AUDIO_PRIMING_SECONDS <= decode_time(packet) < info.file_duration:
-            yield packet
+        if not packet.is_discard:
+            started.add(packet.stream)
+        elif packet.stream in started:  # the packet lies between two edits of a MOV
+            continue
+        yield packet
+
+
+def _is_in_range(packet: Packet, info: MediaInfo) -> bool:
+    """Returns whether an audio packet is in the selected range, or in the decoder's pre-roll."""
+    return -AUDIO_PRIMING_SECONDS <= decode_time(packet) < info.file_duration
 
 
 def _audio_packets(
@@ -265,36 +299,56 @@ def _audio_packets(
 
     `tracks` maps the indices of source streams to output streams.
     """
-    resamplers: dict[tuple[Any, ...], av.AudioResampler] = {}
+    graphs: dict[Any, tuple[Any, Graph]] = {}
     with open_video(info.path) as (source, _):
         streams = [stream for stream in source.streams.audio if stream.index in tracks]
         for packet in _demux_audio(source, streams, info):
-            clip_end(packet, info.file_duration)
             track = tracks[stream_of(packet).index]
-            codec = track.codec_context
-            if not codec.is_encoder:
-                packet.stream = track
-                yield packet
+            if not track.codec_context.is_encoder:
+                if _is_in_range(packet, info):
+                    clip_end(packet, info.file_duration)
+                    packet.stream = track
+                    yield packet
                 continue
-            try:
+            try:  # also around the range, since a DVD's packets can begin inside a sample
                 frames: list[Any] = packet.decode()
             except av.FFmpegError:
-                skipped["audio"] += 1
+                if _is_in_range(packet, info):
+                    skipped["audio"] += 1
                 continue
             for frame in frames:
-                # A broadcast can switch between stereo and 5.1, but a resampler has one input.
-                key = track.index, frame.format.name, frame.layout.name, frame.sample_rate
-                if key not in resamplers:
-                    resamplers[key] = av.AudioResampler(codec.format, codec.layout, codec.rate)
-                resampled: Any
-                for resampled in resamplers[key].resample(frame):
-                    # The encoder would take the first frame's time base for all frames.
-                    resampled.pts = round(resampled.time * codec.rate)
-                    resampled.time_base = Fraction(1, codec.rate)
-                    yield from track.encode(resampled)
+                # A broadcast can switch between stereo and 5.1, but a graph has one input.
+                key = frame.format.name, frame.layout.name, frame.sample_rate
+                if track not in graphs or graphs[track][0] != key:
+                    graphs[track] = key, _build_audio_graph(frame, track.codec_context, info)
+                _, graph = graphs[track]
+                with suppress(av.BlockingIOError, av.EOFError):
+                    graph.push(frame)
+                    while True:
+                        yield from track.encode(graph.pull())
         for stream in streams:
             if tracks[stream.index].codec_context.is_encoder:
                 yield from tracks[stream.index].encode(None)
+
+
+def _build_audio_graph(frame: av.AudioFrame, codec: Any, info: MediaInfo) -> Graph:
+    """Returns the filters that convert frames like `frame` for an encoder, and trim them."""
+    start, end = (time - info.file_start for time in index_video(info.path).audio_span or (0, 0))
+    # Without a range, all samples stay, even those just outside the frames or a rounded end.
+    trim = f"start={float(start if start >= -AUDIO_PRIMING_SECONDS and not info.number else 0):f}"
+    if end > info.file_duration:
+        trim += f":end={float(info.file_duration):f}"
+    graph = Graph()
+    graph.link_nodes(
+        graph.add_abuffer(
+            None, frame.sample_rate, frame.format, frame.layout, time_base=frame.time_base
+        ),
+        graph.add("aresample", _FILL_GAPS if codec.name.startswith("pcm_") else None),
+        graph.add("aformat", f"f={codec.format.name}:r={codec.rate}:cl={codec.layout.name}"),
+        graph.add("atrim", trim),
+        graph.add("abuffersink"),
+    ).configure()
+    return graph
 
 
 def _subtitle_packets(cues: Iterable[Cue], track: Any, is_copy: bool) -> Iterator[Packet]:
