@@ -202,7 +202,7 @@ def find_regular_rate(times: Sequence[Fraction], rate: Fraction) -> Fraction:
         rate: the nominal rate, which a single irregular timestamp can falsify.
     """
     steps = [later - earlier for earlier, later in pairwise(times)]
-    usual = median_low(steps or [0])
+    usual: Fraction = median_low(steps or [Fraction(0)])
     if not usual:
         return rate
     regular = [step for step in steps if abs(step - usual) <= _TIMESTAMP_TOLERANCE_SECONDS]
