@@ -33,8 +33,8 @@ from benchmarks.styles import add_caption, stack_rows
 from benchmarks.video import read_clip
 from vidstyle import Stylizer
 from vidstyle.config.settings import Settings
-from vidstyle.media.images import write_image
-from vidstyle.media.source import open_source
+from vidstyle.media.decoding.source import open_source
+from vidstyle.media.images.files import write_image
 from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.dispatch import view_array
 from vidstyle.ops.filters import band_pass

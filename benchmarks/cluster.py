@@ -21,7 +21,7 @@ from tempfile import TemporaryDirectory
 from huggingface_hub import constants
 
 from vidstyle.networks.weights import download_dinov2, weights_file
-from vidstyle.pipeline.frame_store import FrameStore
+from vidstyle.pipeline.workspace.frame_store import FrameStore
 
 SAMPLES = Path(__file__).parents[1] / "sample_media"
 DEFAULT_JOB = [SAMPLES / "clip.mp4", SAMPLES / "style.jpg", "--preset", "draft", "--size", "160"]

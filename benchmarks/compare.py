@@ -24,7 +24,7 @@ from PIL import Image
 from benchmarks.report import ROOT, SAMPLES
 from vidstyle.cli.arguments import parse, settings_of
 from vidstyle.config.sections import SourceSettings
-from vidstyle.media.source import VIDEO_SUFFIXES, open_source
+from vidstyle.media.decoding.source import VIDEO_SUFFIXES, open_source
 
 SHOWN_FRAMES = 4
 """Number of evenly spaced frames of a changed result on the page, besides the most changed."""

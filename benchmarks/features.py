@@ -29,9 +29,9 @@ from benchmarks.cost import measure_python
 from benchmarks.styles import SAMPLES
 from vidstyle.config.fields import to_flag
 from vidstyle.config.sections import EncodeSettings
-from vidstyle.media.images import read_image, write_image
-from vidstyle.media.source import open_source
-from vidstyle.media.video import encode_video_chunk
+from vidstyle.media.decoding.source import open_source
+from vidstyle.media.encoding.video_encoder import encode_video_chunk
+from vidstyle.media.images.files import read_image, write_image
 
 FRAME_COUNT = 12
 """Length of the input video, in frames."""

@@ -25,13 +25,13 @@ from pathlib import Path
 import numpy as np
 from PIL import Image, ImageCms
 
-import vidstyle.pipeline.batch
-import vidstyle.pipeline.job_inputs  # noqa: F401  (loads torch once, before forking)
+import vidstyle.pipeline.batch.batch_jobs
+import vidstyle.pipeline.job.job_inputs  # noqa: F401  (loads torch once, before forking)
 from tests.clips import Display, Extras, make_clip, moving
 from vidstyle import cli
 from vidstyle.config.sections import SourceSettings
-from vidstyle.media.images import write_image
-from vidstyle.media.source import open_source
+from vidstyle.media.decoding.source import open_source
+from vidstyle.media.images.files import write_image
 
 FORK = multiprocessing.get_context("fork")
 MAX_MEMORY_BYTES = 3 * 2**30

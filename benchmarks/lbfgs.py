@@ -8,7 +8,7 @@ from pathlib import Path
 
 import torch
 
-from vidstyle.media.images import read_style
+from vidstyle.media.images.files import read_style
 from vidstyle.networks.vgg import Features
 from vidstyle.networks.weights import load_vgg
 from vidstyle.nst.losses import content_loss, gram, gram_loss, sum_losses

@@ -17,7 +17,7 @@ from benchmarks.metrics import GAPS, VideoMetrics, measure
 from benchmarks.report import SAMPLES
 from vidstyle import cli
 from vidstyle.config.sections import SourceSettings
-from vidstyle.media.source import open_source
+from vidstyle.media.decoding.source import open_source
 from vidstyle.types import Frame
 
 CLIP = Path(__file__).with_name("cockatoo.mp4")

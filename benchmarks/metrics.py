@@ -51,8 +51,8 @@ import numpy as np
 from vidstyle.config.sections import SourceSettings
 from vidstyle.errors import MediaError, UsageError, VidstyleError
 from vidstyle.flow.estimators import read_flow_file
-from vidstyle.media.images import read_image, write_image
-from vidstyle.media.source import open_source
+from vidstyle.media.decoding.source import open_source
+from vidstyle.media.images.files import read_image, write_image
 from vidstyle.ops.filters import gaussian_blur, grow_mask, high_pass
 from vidstyle.ops.resize import fit_size, resize, size_of
 from vidstyle.ops.warp import out_of_view_mask, resize_flow

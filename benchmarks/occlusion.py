@@ -14,7 +14,7 @@ from PIL import Image
 
 from benchmarks.styles import SAMPLES
 from vidstyle import Stylizer
-from vidstyle.media.images import read_style
+from vidstyle.media.images.files import read_style
 from vidstyle.ops.resize import resize
 from vidstyle.types import ImageArray
 

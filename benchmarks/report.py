@@ -31,8 +31,8 @@ from vidstyle import VidstyleError, cli
 from vidstyle.cli.arguments import describe_versions, parse, settings_of
 from vidstyle.concurrency import count_cores
 from vidstyle.config.settings import Settings
-from vidstyle.media.images import read_image
-from vidstyle.media.source import open_source
+from vidstyle.media.decoding.source import open_source
+from vidstyle.media.images.files import read_image
 from vidstyle.ops.resize import resize
 
 ROOT = Path(__file__).parent.parent

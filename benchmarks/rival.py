@@ -23,7 +23,7 @@ from benchmarks.metrics import GAPS, measure
 from benchmarks.report import SAMPLES
 from vidstyle import cli
 from vidstyle.config.sections import SourceSettings
-from vidstyle.media.source import open_source
+from vidstyle.media.decoding.source import open_source
 
 CLIPS = "clip.mp4", "city.mp4", "cockatoo.mp4", "rabbit.mp4"
 """A nearly still dog, a slow time lapse with a cut, a fast bird, and a static camera."""

@@ -16,8 +16,8 @@ import numpy as np
 
 from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
-from vidstyle.media.images import read_style, write_image
-from vidstyle.media.sequences import list_images
+from vidstyle.media.images.files import read_style, write_image
+from vidstyle.media.images.sequences import list_images
 from vidstyle.ops.resize import fit_size, resize
 from vidstyle.types import Frame
 

@@ -20,16 +20,16 @@ import torch
 
 from vidstyle.config.settings import Settings
 from vidstyle.device import resolve_device
-from vidstyle.media.images import read_image, write_image
-from vidstyle.media.sequences import frame_name
-from vidstyle.media.source import Source, open_source
+from vidstyle.media.decoding.source import Source, open_source
+from vidstyle.media.images.files import read_image, write_image
+from vidstyle.media.images.sequences import frame_name
 from vidstyle.ops.resize import fit_size, resize, size_of
-from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.mask_directory import write_mask
-from vidstyle.pipeline.planning import plan_job
-from vidstyle.pipeline.preparation import prepare_job
-from vidstyle.pipeline.tracked_masks import track_masks
-from vidstyle.pipeline.workspace import Workspace
+from vidstyle.pipeline.job.description import Job
+from vidstyle.pipeline.job.preparation import prepare_job
+from vidstyle.pipeline.job.tracked_masks import track_masks
+from vidstyle.pipeline.plan.planning import plan_job
+from vidstyle.pipeline.workspace.directory import Workspace
+from vidstyle.pipeline.workspace.mask_directory import write_mask
 from vidstyle.progress import Progress
 from vidstyle.tracking.model import load_model, preprocess
 from vidstyle.tracking.segment import iou

@@ -19,8 +19,8 @@ from benchmarks.styles import SAMPLES, add_caption, stack_rows
 from vidstyle.config.sections import SourceSettings
 from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
-from vidstyle.media.images import read_style, write_image
-from vidstyle.media.source import open_source
+from vidstyle.media.decoding.source import open_source
+from vidstyle.media.images.files import read_style, write_image
 from vidstyle.ops.resize import fit_size, resize
 from vidstyle.types import Frame
 

@@ -17,7 +17,7 @@ from PIL import Image, ImageDraw, ImageFont, ImageOps
 
 from vidstyle import Progress, Step
 from vidstyle.cli.arguments import parse, settings_of
-from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.job.description import Job
 from vidstyle.pipeline.run import run_job
 
 SHARED_FLAGS = ["--model", "vgg16", "--size", "192", "--iterations", "100"]

@@ -15,7 +15,7 @@ from PIL import Image, ImageDraw, ImageFont, ImageOps
 
 from vidstyle.cli.arguments import parse
 from vidstyle.config.sections import SourceSettings
-from vidstyle.media.source import open_source
+from vidstyle.media.decoding.source import open_source
 
 ROOT = Path(__file__).parent.parent
 IMAGES = ROOT / "docs" / "images"

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-pytest.register_assert_rewrite("tests.pipeline.worker_cases")
+pytest.register_assert_rewrite("tests.pipeline.workers.worker_cases")
 
 if TYPE_CHECKING:
     from vidstyle.networks.vgg import VGG

@@ -14,8 +14,8 @@ from vidstyle import Stylizer
 from vidstyle.blocks import gram, gram_loss
 from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
-from vidstyle.media.images import read_style
-from vidstyle.media.source import open_source
+from vidstyle.media.decoding.source import open_source
+from vidstyle.media.images.files import read_style
 from vidstyle.nst.objective import Objective
 from vidstyle.nst.terms import TERMS
 from vidstyle.ops.convert import to_tensor

@@ -33,7 +33,7 @@ from vidstyle.device import (
     supports_threads,
 )
 from vidstyle.engine import Engine
-from vidstyle.media.images import read_image
+from vidstyle.media.images.files import read_image
 from vidstyle.networks import weights
 from vidstyle.nst import optimizers
 from vidstyle.ops.assignment import assign_patches
@@ -41,7 +41,7 @@ from vidstyle.ops.filters import box_blur
 from vidstyle.ops.replay import free_graphs
 from vidstyle.ops.resize import resize
 from vidstyle.ops.sinkhorn import SinkhornTransport
-from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
+from vidstyle.pipeline.workspace.checkpoints import from_arrays, to_arrays
 from vidstyle.subjects.captions import CaptionHistory
 from vidstyle.temporal import propagation
 from vidstyle.temporal.driver import Checkpoint, SegmentBounds

@@ -8,7 +8,7 @@ from benchmarks.styles import SAMPLES
 from vidstyle import Stylizer
 from vidstyle.config.settings import Settings
 from vidstyle.errors import UsageError
-from vidstyle.media.images import read_style
+from vidstyle.media.images.files import read_style
 from vidstyle.ops.resize import resize
 
 SIZE = 48, 72

@@ -27,9 +27,31 @@ LEVELS = [
     {"__init__", "__main__", "worker"},
 ]
 """From lowest to highest. Within a level, only the modules of the lowest may import each other."""
+PART_LEVELS = {
+    "media": [
+        {"color_spaces", "diagnostics", "privacy"},
+        {"images"},
+        {"decoding"},
+        {"tracks", "user_inputs"},
+        {"encoding"},
+    ],
+    "pipeline": [
+        {"workspace", "workers"},
+        {"job"},
+        {"chunks"},
+        {"plan", "saving"},
+        {"segments"},
+        {"scheduler"},
+        {"run"},
+        {"batch"},
+        {"preview"},
+    ],
+}
+"""The levels within the packages that have subpackages, from lowest to highest."""
+MAX_MODULES = 18
 CONFINED_DEPENDENCIES = {
     "av": "vidstyle.media",
-    "ray": "vidstyle.pipeline.cluster",
+    "ray": "vidstyle.pipeline.workers.cluster",
     "gradio": "vidstyle.studio",
 }
 """Third-party packages, and the only part of vidstyle that may import each."""
@@ -80,6 +102,24 @@ def test_packages_import_only_from_lower_levels(graph):
     assert not violations
 
 
+@pytest.mark.parametrize("package", PART_LEVELS)
+def test_parts_of_a_package_import_only_from_lower_levels(graph, package):
+    levels = {name: level for level, names in enumerate(PART_LEVELS[package]) for name in names}
+    parts = {name: name.split(".")[2] for name in graph if name.startswith(f"vidstyle.{package}.")}
+    violations = [
+        f"{module} imports {target}"
+        for module, part in parts.items()
+        for target in graph[module] & parts.keys()
+        if parts[target] != part and levels[parts[target]] >= levels[part]
+    ]
+    assert not violations
+
+
+def test_packages_are_small():
+    for path in (ROOT / "vidstyle").rglob("__init__.py"):
+        assert len([*path.parent.glob("[!._]*.py")]) <= MAX_MODULES, path
+
+
 def test_confined_dependencies_are_imported_nowhere_else(graph):
     for module, targets in graph.items():
         for target in targets:
@@ -126,13 +166,14 @@ def test_no_two_modules_share_a_name(graph):
 
 
 def test_every_package_has_a_directory_of_tests():
-    for path in (ROOT / "vidstyle").glob("*/__init__.py"):
-        assert any((ROOT / "tests" / path.parent.name).glob("test_*.py")), path
+    for path in (ROOT / "vidstyle").glob("*/**/__init__.py"):
+        package = path.parent.relative_to(ROOT / "vidstyle")
+        assert any((ROOT / "tests" / package).glob("test_*.py")), path
 
 
 def test_architecture_page_names_only_what_exists():
     text = (ROOT / "docs" / "architecture.md").read_text("utf-8")
-    for module, names in re.findall(r"`(?!tests)(\w+/\w+)([\w.]*)`", text):
+    for module, names in re.findall(r"`(?!tests)(\w+(?:/\w+)+)([\w.]*)`", text):
         source = (ROOT / "vidstyle" / f"{module}.py").read_text("utf-8")
         for name in names.removesuffix(".py").split(".")[1:]:
             assert re.search(rf"^ *(def |class |){name}\b", source, re.MULTILINE), name

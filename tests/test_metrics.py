@@ -9,7 +9,7 @@ import pytest
 
 from benchmarks.metrics import GroundTruth, main, measure
 from tests.scenes import Scene
-from vidstyle.media.images import write_image
+from vidstyle.media.images.files import write_image
 from vidstyle.types import Frame
 
 VIDEO = [Scene(size=(64, 96)).frame(t) for t in range(12)]

@@ -11,7 +11,7 @@ from tests.pipeline.helpers import FAST_KEYWORDS
 from vidstyle import Stylizer
 from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
-from vidstyle.media.images import read_style
+from vidstyle.media.images.files import read_style
 from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.outlines import find_outlines
 from vidstyle.ops.resize import resize

@@ -18,9 +18,9 @@ from tests.clips import make_clip, moving, read_frames
 from tests.pipeline.helpers import fast_toml, read_stack
 from vidstyle import cli
 from vidstyle.cli.arguments import parse, settings_of
-from vidstyle.media.source import open_source
-from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.validation import check_job
+from vidstyle.media.decoding.source import open_source
+from vidstyle.pipeline.job.description import Job
+from vidstyle.pipeline.job.validation import check_job
 
 ROOT = Path(__file__).parent.parent
 FAST_SETTINGS = fast_toml(

@@ -28,7 +28,7 @@ from vidstyle.errors import (
 from vidstyle.progress import Progress, Step
 
 if TYPE_CHECKING:
-    from vidstyle.pipeline.batch import stylize_batch
+    from vidstyle.pipeline.batch.batch_jobs import stylize_batch
     from vidstyle.pipeline.run import stylize
     from vidstyle.stylizer import Stylizer
 
@@ -52,7 +52,7 @@ __all__ = [
 _LAZY_IMPORTS = {
     "Stylizer": "vidstyle.stylizer",
     "stylize": "vidstyle.pipeline.run",
-    "stylize_batch": "vidstyle.pipeline.batch",
+    "stylize_batch": "vidstyle.pipeline.batch.batch_jobs",
 }
 """Public name → module that is imported on first use: FFmpeg and torch take seconds to load."""
 

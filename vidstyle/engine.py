@@ -21,9 +21,9 @@ from vidstyle.color.transfer import ShotColors
 from vidstyle.config.settings import Look, Settings
 from vidstyle.device import resolve_device, suggest_cpu, supports_threads
 from vidstyle.flow.estimators import FlowEstimator, create_flow_estimator, read_flow_file
-from vidstyle.media.borders import crop_border
-from vidstyle.media.images import MAX_INIT_PIXELS, read_style
-from vidstyle.media.paintings import Paintings, are_all_styles, find_lender
+from vidstyle.media.images.borders import crop_border
+from vidstyle.media.images.files import MAX_INIT_PIXELS, read_style
+from vidstyle.media.user_inputs.paintings import Paintings, are_all_styles, find_lender
 from vidstyle.networks.weights import load_vgg
 from vidstyle.nst.image_stylizer import ImageStylizer
 from vidstyle.nst.style_bank import StyleBank

@@ -13,7 +13,7 @@ import torch
 from vidstyle.color.linear import transfer_luminance
 from vidstyle.concurrency import parallel_map
 from vidstyle.config.settings import Settings
-from vidstyle.media.source import RenderFormat
+from vidstyle.media.decoding.source import RenderFormat
 from vidstyle.ops.blending import add_difference, blend_poisson, mix_integers, transfer_brightness
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.resize import enlarge, resize, size_of

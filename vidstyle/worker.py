@@ -1,4 +1,4 @@
-"""The program of a local worker: runs the calls that `pipeline.local_workers` sends through a pipe.
+"""The program of a local worker: runs the calls that `pipeline.workers.local` sends through a pipe.
 
 Each call arrives as the bytes of a pickled (function, arguments). The answer is a pickled (result,
 error message), of which one is None.

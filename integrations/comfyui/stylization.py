@@ -21,7 +21,7 @@ import vidstyle
 from vidstyle.config.settings import Settings
 from vidstyle.device import default_torch_state, resolve_device
 from vidstyle.errors import UsageError, VidstyleError, translate_memory_errors
-from vidstyle.media.arrays import mask_reader, to_pixels
+from vidstyle.media.user_inputs.arrays import mask_reader, to_pixels
 from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.resize import size_of
 from vidstyle.paths import stamp_file

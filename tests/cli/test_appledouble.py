@@ -10,8 +10,8 @@ from tests.pipeline.helpers import make_style, make_take, read_stack
 from vidstyle import stylize
 from vidstyle.config import loading
 from vidstyle.config.settings import Settings
-from vidstyle.media.source import open_source
-from vidstyle.pipeline.workspace import Workspace
+from vidstyle.media.decoding.source import open_source
+from vidstyle.pipeline.workspace.directory import Workspace
 
 
 def sidecar_of(path):

@@ -14,8 +14,8 @@ from tests.pipeline.helpers import make_symlink
 from vidstyle import cli
 from vidstyle.cli.arguments import parse
 from vidstyle.config.sections import SourceSettings
-from vidstyle.media.images import write_image
-from vidstyle.media.source import open_source
+from vidstyle.media.decoding.source import open_source
+from vidstyle.media.images.files import write_image
 
 
 @pytest.fixture(autouse=True)

@@ -16,9 +16,9 @@ from tests.pipeline.helpers import (
 )
 from vidstyle import cli, stylize, stylize_batch
 from vidstyle.errors import UsageError
-from vidstyle.media import decode
-from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.validation import check_job
+from vidstyle.media.decoding import video_decoder as decode
+from vidstyle.pipeline.job.description import Job
+from vidstyle.pipeline.job.validation import check_job
 
 
 @pytest.fixture(autouse=True)

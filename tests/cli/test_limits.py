@@ -13,7 +13,7 @@ from PIL import Image
 import vidstyle
 from tests.clips import make_clip
 from vidstyle import cli
-from vidstyle.media.images import read_image_size, read_style_size
+from vidstyle.media.images.files import read_image_size, read_style_size
 
 TABLE = (Path(__file__).parents[2] / "docs" / "limits.md").read_text("utf-8").replace(",", "")
 

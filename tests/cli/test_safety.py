@@ -16,7 +16,7 @@ import vidstyle
 from tests.clips import moving
 from vidstyle import cli
 from vidstyle.errors import MediaError, UsageError
-from vidstyle.media.images import read_image, read_style, to_style, write_image
+from vidstyle.media.images.files import read_image, read_style, to_style, write_image
 from vidstyle.tracking.named import select_nothing
 
 
@@ -117,9 +117,9 @@ def test_second_interrupt_does_not_break_the_cleanup():
 def test_full_disk_during_tracking_names_the_workspace_flag(monkeypatch, capsys):
     pytest.importorskip("transformers")
     full = Mock(side_effect=OSError(errno.ENOSPC, "No space left on device"))
-    monkeypatch.setattr("vidstyle.pipeline.mask_directory.matte", full)
+    monkeypatch.setattr("vidstyle.pipeline.workspace.mask_directory.matte", full)
     monkeypatch.setattr(
-        "vidstyle.pipeline.tracked_masks.object_selectors", lambda *_: [select_nothing]
+        "vidstyle.pipeline.job.tracked_masks.object_selectors", lambda *_: [select_nothing]
     )
     assert cli.main(["a.png", "a.png", "-o", "o.png", "--mask", "a.png", "--mask-track"]) == 1
     assert "another disk with --workspace" in capsys.readouterr().err

@@ -10,10 +10,10 @@ from tests.temporal.portraits import HAIR, color_head
 from vidstyle import Stylizer
 from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
-from vidstyle.media.images import read_style
+from vidstyle.media.images.files import read_style
 from vidstyle.ops.filters import high_pass
 from vidstyle.ops.resize import resize
-from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
+from vidstyle.pipeline.workspace.checkpoints import from_arrays, to_arrays
 from vidstyle.subjects.people import find_people
 from vidstyle.temporal.driver import Checkpoint, SegmentBounds
 

@@ -16,7 +16,7 @@ from tests.temporal.portraits import CALIBRATION_PORTRAIT, CHEEKS, HAIR, color_h
 from vidstyle import Stylizer
 from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
-from vidstyle.media.images import read_style
+from vidstyle.media.images.files import read_style
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.resize import resize
 from vidstyle.ops.style_blend import StyleBlend

@@ -10,9 +10,9 @@ import numpy.typing as npt
 
 from tests.clips import moving
 from vidstyle.config.sections import EncodeSettings, SourceSettings
-from vidstyle.media.encode import check_output, join_chunks, output_kind, write_chunk
-from vidstyle.media.sequences import name_output_frames
-from vidstyle.media.source import open_source
+from vidstyle.media.decoding.source import open_source
+from vidstyle.media.encoding.output import check_output, join_chunks, output_kind, write_chunk
+from vidstyle.media.images.sequences import name_output_frames
 from vidstyle.types import Frame, MediaInfo
 
 

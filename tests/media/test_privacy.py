@@ -10,7 +10,7 @@ from PIL.PngImagePlugin import PngInfo
 
 from tests.clips import Extras, make_clip, quadrants, read_packets
 from tests.media.helpers import convert
-from vidstyle.media.images import write_image
+from vidstyle.media.images.files import write_image
 from vidstyle.media.privacy import filter_tags, has_position, is_telemetry
 
 POSITIONS = [

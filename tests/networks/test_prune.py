@@ -15,7 +15,7 @@ from vidstyle import Stylizer
 from vidstyle.color.transfer import ShotColors
 from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
-from vidstyle.media.images import read_style
+from vidstyle.media.images.files import read_style
 from vidstyle.nst.image_stylizer import ImageStylizer
 from vidstyle.nst.inputs import WarmStart
 from vidstyle.nst.losses import gram, gram_loss
@@ -24,7 +24,7 @@ from vidstyle.nst.style_bank import StyleBank
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.resize import resize
 from vidstyle.ops.style_blend import StyleBlend
-from vidstyle.pipeline.preview import preview_settings
+from vidstyle.pipeline.preview.previews import preview_settings
 from vidstyle.synthesis.strokes import measure_flatness
 
 STYLE = to_tensor(resize(read_style(SAMPLES / "styles" / "starry-night.jpg"), (64, 80)))

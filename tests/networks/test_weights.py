@@ -30,7 +30,7 @@ from vidstyle.config.settings import Settings
 from vidstyle.errors import OutOfMemoryError, WeightsError
 from vidstyle.networks import weights
 from vidstyle.networks.weights import load_vgg, weights_file
-from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.job.description import Job
 
 MEDIA = Path(__file__).parents[2] / "sample_media"
 IMAGENET = (0.485, 0.456, 0.406), (0.229, 0.224, 0.225)

@@ -9,7 +9,7 @@ from tests.helpers import make_engine, panning, stack_images
 from tests.nst.helpers import smooth_noise
 from vidstyle import Stylizer
 from vidstyle.config.settings import Settings
-from vidstyle.media.images import read_style
+from vidstyle.media.images.files import read_style
 from vidstyle.nst.style_bank import StyleBank
 from vidstyle.ops.convert import to_array
 from vidstyle.ops.resize import resize

@@ -8,7 +8,7 @@ from tests.helpers import make_engine, panning, random_blocks, stack_images
 from vidstyle import Stylizer
 from vidstyle.config.settings import Settings
 from vidstyle.nst import schedule
-from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
+from vidstyle.pipeline.workspace.checkpoints import from_arrays, to_arrays
 from vidstyle.temporal.driver import Checkpoint, SegmentBounds
 
 GRID = 128 + random_blocks(2, (96, 160), 16) // 2

@@ -5,7 +5,7 @@ import torch
 from torch.nn import functional
 
 from benchmarks.styles import SAMPLES
-from vidstyle.media.images import read_style
+from vidstyle.media.images.files import read_style
 from vidstyle.ops import assignment
 from vidstyle.ops.assignment import assign_patches
 from vidstyle.ops.convert import to_tensor

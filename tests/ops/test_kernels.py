@@ -12,7 +12,7 @@ import torch
 from benchmarks.report import SAMPLES
 from tests.simulation import FAKE, simulate
 from vidstyle import ops
-from vidstyle.media.images import read_image
+from vidstyle.media.images.files import read_image
 from vidstyle.ops import torch_kernels
 from vidstyle.ops.convert import move
 from vidstyle.ops.dispatch import view_tensor

@@ -17,17 +17,17 @@ from tests.clips import make_clip, moving
 from tests.scenes import Scene, procedural_image
 from vidstyle.config.sections import SourceSettings
 from vidstyle.config.settings import Settings
-from vidstyle.media.source import open_source
-from vidstyle.pipeline.chunk_records import CHUNK_FRAMES, divide_into_chunks
-from vidstyle.pipeline.fingerprint import Fingerprinter
-from vidstyle.pipeline.frame_store import FrameStore
-from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.layout import Layout, StoredShot
-from vidstyle.pipeline.planning import Plan, plan_job
-from vidstyle.pipeline.preparation import prepare_job
-from vidstyle.pipeline.scans import scan_looks
-from vidstyle.pipeline.tracked_masks import track_masks
-from vidstyle.pipeline.workspace import Workspace
+from vidstyle.media.decoding.source import open_source
+from vidstyle.pipeline.chunks.records import CHUNK_FRAMES, divide_into_chunks
+from vidstyle.pipeline.job.description import Job
+from vidstyle.pipeline.job.preparation import prepare_job
+from vidstyle.pipeline.job.tracked_masks import track_masks
+from vidstyle.pipeline.plan.fingerprint import Fingerprinter
+from vidstyle.pipeline.plan.planning import Plan, plan_job
+from vidstyle.pipeline.plan.scans import scan_looks
+from vidstyle.pipeline.workspace.directory import Workspace
+from vidstyle.pipeline.workspace.frame_store import FrameStore
+from vidstyle.pipeline.workspace.layout import Layout, StoredShot
 from vidstyle.progress import Progress, Step
 from vidstyle.types import Frame, ImageArray
 

@@ -57,8 +57,8 @@ KILL_WHILE_SAVING = """
 import os, sys
 from tests.pipeline.helpers import fast_keywords
 from vidstyle import stylize
-from vidstyle.media.images import name_temporary_file
-from vidstyle.pipeline import frame_store
+from vidstyle.media.images.files import name_temporary_file
+from vidstyle.pipeline.workspace import frame_store
 
 write = frame_store._write_png
 

@@ -10,8 +10,9 @@ import pytest
 
 from tests.pipeline.helpers import make_store
 from vidstyle.errors import WorkspaceError
-from vidstyle.pipeline import frame_store, saving
+from vidstyle.pipeline import saving
 from vidstyle.pipeline.saving import save_frames
+from vidstyle.pipeline.workspace import frame_store
 from vidstyle.temporal.driver import StylizedFrame
 from vidstyle.types import Frame, ImageArray
 

@@ -23,15 +23,15 @@ from tests.pipeline.helpers import (
 from tests.scenes import Scene
 from vidstyle import stylize
 from vidstyle.config.settings import Settings
-from vidstyle.pipeline.chunks import ChunkStore
-from vidstyle.pipeline.encoder import ChunkEncoder
-from vidstyle.pipeline.frame_store import FrameStore
-from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.job_inputs import JobInputs
-from vidstyle.pipeline.preparation import prepare_job
+from vidstyle.pipeline.chunks.encoder import ChunkEncoder
+from vidstyle.pipeline.chunks.store import ChunkStore
+from vidstyle.pipeline.job.description import Job
+from vidstyle.pipeline.job.job_inputs import JobInputs
+from vidstyle.pipeline.job.preparation import prepare_job
 from vidstyle.pipeline.run import run_job
 from vidstyle.pipeline.scheduler import plan_segments
 from vidstyle.pipeline.segments import split_evenly, stylize_segment
+from vidstyle.pipeline.workspace.frame_store import FrameStore
 from vidstyle.shots.scan import scan_shot
 
 LENGTH = 48
@@ -166,7 +166,7 @@ def test_scans_are_saved_and_a_damaged_scan_is_repeated(style, tmp_path, caplog)
     with pytest.raises(Interrupted):
         run(job, stop_after=1)
     _, second = sorted(job.workspace_directory.glob("scans/*"))
-    with patch("vidstyle.pipeline.scans.scan_shot", wraps=scan_shot) as scan:
+    with patch("vidstyle.pipeline.plan.scans.scan_shot", wraps=scan_shot) as scan:
         assert extents(plan(job, workers=1)) == extents(plan(job, workers=1))
         assert scan.call_count == 0
         second.write_bytes(b"damaged")

@@ -15,7 +15,7 @@ from vidstyle import Stylizer
 from vidstyle.config.sections import SourceSettings
 from vidstyle.config.settings import Settings
 from vidstyle.errors import UsageError
-from vidstyle.media.source import open_source
+from vidstyle.media.decoding.source import open_source
 from vidstyle.shots.cuts import split_shots
 from vidstyle.shots.scan import scan_shot
 from vidstyle.types import Frame

@@ -12,7 +12,7 @@ from tests.clips import make_clip, read_frames
 from tests.pipeline.helpers import fast_keywords, read_stack
 from vidstyle import Stylizer
 from vidstyle import stylize as stylize_file
-from vidstyle.media.images import read_style
+from vidstyle.media.images.files import read_style
 from vidstyle.ops.resize import resize
 from vidstyle.shots.cuts import split_shots
 from vidstyle.types import Frame
@@ -226,7 +226,7 @@ def test_endless_source_streams_without_the_gain(source, fps, monkeypatch):
                 image = np.pad(image, ((8, 8), (0, 0), (0, 0)))
             yield image * (source != "black")
 
-    monkeypatch.delattr("vidstyle.media.spool.Spool.append")  # no frame may be stored
+    monkeypatch.delattr("vidstyle.media.user_inputs.spool.Spool.append")  # no frame may be stored
     stylizer = Stylizer(STYLE, follow_light=False, **fast_keywords(flow="none"))
     first = next(stylizer.video(film(), fps=fps))
     assert first[:8].any() == (source != "letterbox")

@@ -20,7 +20,7 @@ from tests.shots.generated import GeneratedShot
 from vidstyle import Stylizer, UsageError, stylize
 from vidstyle.config.settings import Settings
 from vidstyle.ops.resize import resize
-from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
+from vidstyle.pipeline.workspace.checkpoints import from_arrays, to_arrays
 from vidstyle.shots.illumination import estimate_illumination_gain, measure_frames
 from vidstyle.shots.normalization import normalize_frames
 from vidstyle.shots.scan import scan_shot, scan_uncut

@@ -24,7 +24,7 @@ from tests.shots.generated import (
 from vidstyle import Stylizer
 from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
-from vidstyle.media.images import read_style
+from vidstyle.media.images.files import read_style
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.dispatch import view_array
 from vidstyle.ops.resize import resize

@@ -17,11 +17,11 @@ from tests.clips import make_clip
 from tests.scenes import Scene
 from vidstyle.config.settings import Settings
 from vidstyle.errors import UsageError
-from vidstyle.media.source import Source, open_source
-from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.preparation import prepare_preview
-from vidstyle.pipeline.tracked_masks import open_masks
-from vidstyle.pipeline.validation import check_inputs
+from vidstyle.media.decoding.source import Source, open_source
+from vidstyle.pipeline.job.description import Job
+from vidstyle.pipeline.job.preparation import prepare_preview
+from vidstyle.pipeline.job.tracked_masks import open_masks
+from vidstyle.pipeline.job.validation import check_inputs
 from vidstyle.shots.style_schedule import StyleSchedule
 from vidstyle.types import Frame
 

@@ -13,7 +13,7 @@ from tests.pipeline.helpers import read_stack
 from tests.scenes import Scene
 from vidstyle.config.sections import SourceSettings
 from vidstyle.errors import UsageError
-from vidstyle.media.source import open_source
+from vidstyle.media.decoding.source import open_source
 from vidstyle.studio.selection import Selection
 from vidstyle.tracking.segment import iou
 from vidstyle.tracking.track import Tracker

@@ -16,8 +16,8 @@ from PIL import Image
 from tests.clips import make_clip, moving, read_frames
 from vidstyle import cli
 from vidstyle.cli.signals import interrupt_on_signals
-from vidstyle.media.images import write_image
-from vidstyle.pipeline.frame_store import FrameStore
+from vidstyle.media.images.files import write_image
+from vidstyle.pipeline.workspace.frame_store import FrameStore
 
 COMMAND = ["clip.mp4", "style.png", "--style-weight", "0", "--quiet"]
 
@@ -74,7 +74,7 @@ def test_16_bit_alpha_counts_as_a_mask():
 
 
 def test_sigterm_handler_survives_the_start_of_ray(monkeypatch):
-    from vidstyle.pipeline.cluster import connect_ray
+    from vidstyle.pipeline.workers.cluster import connect_ray
 
     def init(**_):
         signal.signal(signal.SIGTERM, lambda *_: None)
@@ -122,7 +122,7 @@ def test_workspace_flag_moves_frames_and_masks_and_cleans_up(monkeypatch, sam):
     ids=["latin-1", "long", "line break", "format", "pattern"],
 )
 def test_any_file_name_can_be_read_and_written(stem, capsys):
-    from vidstyle.media.images import write_image
+    from vidstyle.media.images.files import write_image
 
     Path("out").mkdir()
     make_clip(Path("a.mp4"), 1)

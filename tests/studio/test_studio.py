@@ -34,7 +34,7 @@ from vidstyle.concurrency import parallel_map
 from vidstyle.config.loading import preset_values
 from vidstyle.config.settings import Settings
 from vidstyle.errors import VidstyleError
-from vidstyle.pipeline.job_inputs import JobInputs
+from vidstyle.pipeline.job.job_inputs import JobInputs
 from vidstyle.studio import bundled_styles, delete_expired_uploads, launch, main
 from vidstyle.studio.estimate import relative_cost
 from vidstyle.studio.page import LAUNCH_OPTIONS, build_page

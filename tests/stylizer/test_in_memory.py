@@ -34,7 +34,7 @@ from vidstyle.config.sections import FLAG_TABLE, FlowSettings, OptimizeSettings,
 from vidstyle.config.settings import Settings
 from vidstyle.networks import weights
 from vidstyle.ops.resize import resize
-from vidstyle.pipeline.preview import preview
+from vidstyle.pipeline.preview.previews import preview
 from vidstyle.shots.cuts import split_shots
 
 STYLE, OTHER_STYLE = (procedural_image(32, 32, seed=seed) for seed in (3, 4))
@@ -132,7 +132,7 @@ def test_keyframe_in_memory_matches_keyframe_file():
 @pytest.mark.slow
 @pytest.mark.parametrize("follow_light", [True, False])
 def test_frames_of_a_long_shot_do_not_stay_in_memory(follow_light, monkeypatch):
-    monkeypatch.setattr("vidstyle.media.spool._MAX_UNSPOOLED_BYTES", 1)
+    monkeypatch.setattr("vidstyle.media.user_inputs.spool._MAX_UNSPOOLED_BYTES", 1)
     image = np.tile(PHOTO, (8, 8, 1))
 
     def measure_peak(count):
@@ -150,7 +150,7 @@ def test_frames_of_a_long_shot_do_not_stay_in_memory(follow_light, monkeypatch):
 @pytest.mark.slow
 @pytest.mark.parametrize("recolor_style", [False, True])
 def test_large_originals_wait_on_disk(recolor_style, monkeypatch):
-    monkeypatch.setattr("vidstyle.media.spool._MAX_UNSPOOLED_BYTES", 1)
+    monkeypatch.setattr("vidstyle.media.user_inputs.spool._MAX_UNSPOOLED_BYTES", 1)
     image = np.tile(PHOTO, (16, 16, 1))
     stylizer = Stylizer(STYLE, **FAST, render_size=32, strength=0.5, recolor_style=recolor_style)
     next(stylizer.video([image]))  # loads modules, whose memory must not count
@@ -327,7 +327,7 @@ def test_every_setting_acts_alike_in_memory_in_a_job_and_in_a_preview(
     name, loaded_models, monkeypatch
 ):
     monkeypatch.setattr("vidstyle.nst.style_bank.has_native_bfloat16", lambda _: name == "bfloat16")
-    monkeypatch.setattr("vidstyle.pipeline.fingerprint.hash_weights", str)
+    monkeypatch.setattr("vidstyle.pipeline.plan.fingerprint.hash_weights", str)
     frames, styles = write_inputs(FLAG_TABLE[name])
 
     def run(frames, keywords):

@@ -10,7 +10,7 @@ from PIL import Image, ImageDraw, ImageFont
 from benchmarks.styles import SAMPLES
 from tests.pipeline.helpers import FAST_KEYWORDS
 from vidstyle import Stylizer
-from vidstyle.media.images import read_style
+from vidstyle.media.images.files import read_style
 from vidstyle.ops.resize import resize
 from vidstyle.subjects import captions
 from vidstyle.temporal import frame_optimizer

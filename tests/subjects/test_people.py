@@ -14,7 +14,7 @@ from tests.clips import read_frames
 from tests.people import find_people
 from tests.temporal.portraits import CHEEKS, HAIR, color_head
 from vidstyle import Stylizer
-from vidstyle.media.images import read_style
+from vidstyle.media.images.files import read_style
 from vidstyle.networks.weights import HUB_DINOV2, download_file, load_dinov2
 from vidstyle.ops.guided import joint_bilateral_filter
 from vidstyle.ops.resize import resize

@@ -6,7 +6,7 @@ import torch
 from benchmarks.styles import SAMPLES
 from tests.temporal.masks import draw, make_people
 from vidstyle.config.settings import Settings
-from vidstyle.media.images import read_style
+from vidstyle.media.images.files import read_style
 from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.resize import resize
 from vidstyle.subjects.saliency import SaliencyEstimator, saliency

@@ -9,7 +9,7 @@ import torch
 from benchmarks.styles import SAMPLES
 from tests.nst.helpers import stripes
 from vidstyle.config.settings import Settings
-from vidstyle.media.images import read_style
+from vidstyle.media.images.files import read_style
 from vidstyle.ops.contours import contour_angles
 from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.resize import resize, size_of

@@ -12,7 +12,7 @@ from tests.helpers import PANORAMA, make_engine, random_blocks, stack_images, to
 from tests.nst.helpers import stripes
 from tests.scenes import Scene
 from vidstyle import Stylizer
-from vidstyle.media.images import read_style
+from vidstyle.media.images.files import read_style
 from vidstyle.networks.vgg import VGG
 from vidstyle.nst.levels import LevelRunner
 from vidstyle.synthesis.strokes import StrokeSampler

@@ -9,7 +9,7 @@ from benchmarks.styles import SAMPLES
 from tests.helpers import to_frames
 from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
-from vidstyle.media.images import read_style
+from vidstyle.media.images.files import read_style
 from vidstyle.ops.resize import resize
 
 CALIBRATION_PORTRAIT = resize(read_style(SAMPLES / "face.jpg"), (512, 512))[20:230, 120:330]

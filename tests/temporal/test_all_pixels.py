@@ -14,13 +14,13 @@ from tests.nst.helpers import content_error
 from tests.temporal.portraits import FACE, OTHER_PORTRAIT, STYLE, film_portrait, stylize
 from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
-from vidstyle.media.images import read_style
+from vidstyle.media.images.files import read_style
 from vidstyle.nst.losses import gram, gram_loss
 from vidstyle.nst.terms import TERMS
 from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.dispatch import view_array
 from vidstyle.ops.resize import resize
-from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
+from vidstyle.pipeline.workspace.checkpoints import from_arrays, to_arrays
 from vidstyle.temporal import propagation
 from vidstyle.temporal.driver import Checkpoint, SegmentBounds
 from vidstyle.temporal.frame_optimizer import FrameOptimizer

@@ -10,7 +10,7 @@ from benchmarks.styles import SAMPLES
 from tests.helpers import stack_images, stylize_loop, to_frames
 from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
-from vidstyle.media.images import read_style
+from vidstyle.media.images.files import read_style
 from vidstyle.nst import style_bank
 from vidstyle.nst.terms import TERMS
 from vidstyle.ops.dispatch import view_array, view_tensor

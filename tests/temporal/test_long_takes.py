@@ -24,13 +24,13 @@ from tests.temporal.portraits import (
 )
 from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
-from vidstyle.media.images import read_style
+from vidstyle.media.images.files import read_style
 from vidstyle.nst.levels import OPTIMIZERS
 from vidstyle.nst.terms import TERMS
 from vidstyle.ops.dispatch import view_array
 from vidstyle.ops.filters import band_pass
 from vidstyle.ops.resize import resize
-from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
+from vidstyle.pipeline.workspace.checkpoints import from_arrays, to_arrays
 from vidstyle.subjects.people import find_people
 from vidstyle.temporal.driver import Checkpoint, SegmentBounds
 from vidstyle.temporal.restart import choose_restart

@@ -14,7 +14,7 @@ from vidstyle import Stylizer, UsageError, blocks, stylize
 from vidstyle.config.settings import Settings
 from vidstyle.ops.convert import map_tensors
 from vidstyle.ops.dispatch import view_array
-from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
+from vidstyle.pipeline.workspace.checkpoints import from_arrays, to_arrays
 from vidstyle.temporal.driver import Checkpoint, SegmentBounds
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
 

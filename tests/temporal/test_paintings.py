@@ -11,7 +11,7 @@ from tests.helpers import PANORAMA, make_engine, random_blocks, stack_images, to
 from tests.temporal.portraits import FACE, OTHER_PORTRAIT, film_portrait
 from vidstyle import Stylizer, UsageError
 from vidstyle.ops.filters import band_pass, gaussian_blur, high_pass
-from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
+from vidstyle.pipeline.workspace.checkpoints import from_arrays, to_arrays
 from vidstyle.synthesis.analogy import Analogy
 from vidstyle.temporal.driver import Checkpoint, SegmentBounds
 from vidstyle.types import to_float

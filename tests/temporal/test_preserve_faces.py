@@ -7,7 +7,7 @@ import pytest
 from benchmarks.styles import SAMPLES
 from tests.people import find_people
 from vidstyle import Stylizer
-from vidstyle.media.images import read_style
+from vidstyle.media.images.files import read_style
 from vidstyle.ops.filters import band_pass
 
 pytestmark = pytest.mark.slow

@@ -13,7 +13,7 @@ from tests.scenes import Scene
 from vidstyle import Stylizer
 from vidstyle.color.skin_tone import SkinLimits, restore_skin_tone
 from vidstyle.color.transfer import _boost_detail
-from vidstyle.media.images import read_style
+from vidstyle.media.images.files import read_style
 from vidstyle.nst.levels import _remove_blotches
 from vidstyle.ops.dispatch import view_array
 from vidstyle.ops.resize import resize

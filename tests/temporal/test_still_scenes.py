@@ -9,9 +9,9 @@ import pytest
 from benchmarks.styles import SAMPLES
 from tests.helpers import changing_square, dissolve, make_engine, stack_images, to_frames
 from vidstyle import Stylizer
-from vidstyle.media.images import read_style
+from vidstyle.media.images.files import read_style
 from vidstyle.ops.resize import resize
-from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
+from vidstyle.pipeline.workspace.checkpoints import from_arrays, to_arrays
 from vidstyle.shots.color_reference import ColorReference
 from vidstyle.shots.noise import measure_noise
 from vidstyle.temporal import driver

@@ -9,7 +9,7 @@ import pytest
 from benchmarks.styles import SAMPLES
 from tests.helpers import make_engine, random_blocks, stack_images, to_frames
 from vidstyle import Stylizer
-from vidstyle.media.images import read_style
+from vidstyle.media.images.files import read_style
 from vidstyle.ops.dispatch import view_array, view_tensor
 from vidstyle.ops.resize import resize
 from vidstyle.temporal.detail import extract_detail

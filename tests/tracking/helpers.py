@@ -38,8 +38,8 @@ def replace_models(monkeypatch):
             yield frame, np.zeros_like(mask) | find(frame.rgb, *objects)
 
     monkeypatch.setattr(named, "detect", detect_colors)
-    monkeypatch.setattr("vidstyle.pipeline.tracked_masks.detect", detect_colors)
-    monkeypatch.setattr("vidstyle.pipeline.validation.check_installed", lambda: None)
+    monkeypatch.setattr("vidstyle.pipeline.job.tracked_masks.detect", detect_colors)
+    monkeypatch.setattr("vidstyle.pipeline.job.validation.check_installed", lambda: None)
     monkeypatch.setattr(named, "segment_detection", lambda image, name, _: find(image, name))
     monkeypatch.setattr(named, "track", track_colors)
     return calls

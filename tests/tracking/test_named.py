@@ -31,10 +31,10 @@ from tests.tracking.helpers import COLORS, draw, find, replace_models, write_vid
 from vidstyle import Stylizer, UsageError, WeightsError, cli, stylize, stylize_batch
 from vidstyle.config.object_names import CLASS_NAMES
 from vidstyle.config.settings import Settings
-from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.job_inputs import JobInputs
-from vidstyle.pipeline.mask_directory import MaskDirectory
-from vidstyle.pipeline.preparation import prepare_job
+from vidstyle.pipeline.job.description import Job
+from vidstyle.pipeline.job.job_inputs import JobInputs
+from vidstyle.pipeline.job.preparation import prepare_job
+from vidstyle.pipeline.workspace.mask_directory import MaskDirectory
 from vidstyle.progress import Progress
 from vidstyle.tracking import detect, named, segment
 from vidstyle.tracking.segment import fill_speckles, iou
@@ -124,7 +124,7 @@ def test_raised_hand_is_added_to_its_owner(searches, monkeypatch):
 
 def test_pixel_and_name_select_together(searches, tmp_path, monkeypatch):
     monkeypatch.setattr(
-        "vidstyle.pipeline.tracked_masks.segment", lambda image, *_: find(image, "lorry")
+        "vidstyle.pipeline.job.tracked_masks.segment", lambda image, *_: find(image, "lorry")
     )
     images = edit_film(4)
     settings = fast_settings(select=["person", "66,26"])
@@ -154,7 +154,7 @@ def test_killed_job_resumes_with_the_same_masks(
 
     monkeypatch.setattr(named, "track", drift)
     monkeypatch.setattr(
-        "vidstyle.pipeline.tracked_masks.segment", lambda image, *_: find(image, "ann")
+        "vidstyle.pipeline.job.tracked_masks.segment", lambda image, *_: find(image, "ann")
     )
     video = write_video(tmp_path / "in.mkv", edit_film(4))
     settings = fast_settings(select=[select])

@@ -14,11 +14,11 @@ from tests.scenes import Scene
 from vidstyle.config.sections import SourceSettings
 from vidstyle.device import resolve_device
 from vidstyle.errors import UsageError, WeightsError
-from vidstyle.media.source import open_source
-from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.preparation import prepare_job
-from vidstyle.pipeline.tracked_masks import object_selectors
-from vidstyle.pipeline.validation import check_job
+from vidstyle.media.decoding.source import open_source
+from vidstyle.pipeline.job.description import Job
+from vidstyle.pipeline.job.preparation import prepare_job
+from vidstyle.pipeline.job.tracked_masks import object_selectors
+from vidstyle.pipeline.job.validation import check_job
 from vidstyle.tracking.model import load_model
 from vidstyle.tracking.segment import Point, iou, refine_mask, segment
 from vidstyle.tracking.track import Tracker, track

@@ -49,9 +49,9 @@ def dispatch(arguments: argparse.Namespace, progress: Progress) -> str:
 
 def run_studio(argv: Sequence[str]) -> None:
     """Serves the browser UI until Ctrl-C is pressed. `argv` is the arguments after `studio`."""
-    from vidstyle.media.images import read_style_size
-    from vidstyle.media.sequences import check_not_stream
-    from vidstyle.media.source import open_source
+    from vidstyle.media.decoding.source import open_source
+    from vidstyle.media.images.files import read_style_size
+    from vidstyle.media.images.sequences import check_not_stream
 
     parser = Parser(
         "vidstyle studio", description="Stylize videos and images interactively in a browser."
@@ -95,7 +95,7 @@ def run_studio(argv: Sequence[str]) -> None:
 
 def _run_stylization(arguments: argparse.Namespace, progress: Progress) -> str:
     """Stylizes one input, or with `--batch` a directory of inputs, and returns a summary."""
-    from vidstyle.pipeline.batch import stylize_batch
+    from vidstyle.pipeline.batch.batch_jobs import stylize_batch
     from vidstyle.pipeline.run import stylize
 
     _check_no_wildcard(arguments)
@@ -125,9 +125,9 @@ def _check_no_wildcard(arguments: argparse.Namespace) -> None:
     The signs are several styles that lie beside an input image, and either an output for several
     frames, or more such styles than anyone would blend.
     """
-    from vidstyle.media.encode import output_kind, output_path
-    from vidstyle.media.source import input_kind
-    from vidstyle.pipeline.validation import are_swapped
+    from vidstyle.media.decoding.source import input_kind
+    from vidstyle.media.encoding.output import output_kind, output_path
+    from vidstyle.pipeline.job.validation import are_swapped
 
     source, styles = to_path(arguments.source), to_paths(arguments.styles)
     settings = settings_of(arguments)
@@ -148,7 +148,7 @@ def _check_no_wildcard(arguments: argparse.Namespace) -> None:
 
 def _run_preview(arguments: argparse.Namespace, progress: Progress) -> str:
     """Writes a contact sheet of one frame, stylized with several presets or styles."""
-    from vidstyle.pipeline.preview import preview
+    from vidstyle.pipeline.preview.previews import preview
 
     source, styles = to_path(arguments.source), to_paths(arguments.styles)
     default = "balanced" if any(map(Path.is_dir, styles)) else _PREVIEW_PRESETS
@@ -162,10 +162,10 @@ def _run_preview(arguments: argparse.Namespace, progress: Progress) -> str:
 
 def _run_shot_preview(arguments: argparse.Namespace, progress: Progress) -> str:
     """Writes a contact sheet with a frame of every shot, of one input or of a batch's inputs."""
-    from vidstyle.pipeline.batch_inputs import list_inputs
-    from vidstyle.pipeline.job import Job
-    from vidstyle.pipeline.preview import preview_shots
-    from vidstyle.pipeline.provenance import drop_video_settings
+    from vidstyle.pipeline.batch.batch_inputs import list_inputs
+    from vidstyle.pipeline.batch.provenance import drop_video_settings
+    from vidstyle.pipeline.job.description import Job
+    from vidstyle.pipeline.preview.previews import preview_shots
 
     source, styles = to_path(arguments.source), to_paths(arguments.styles)
     settings = settings_of(arguments)
@@ -185,7 +185,7 @@ def _run_shot_preview(arguments: argparse.Namespace, progress: Progress) -> str:
 
 def _name_sheet(arguments: argparse.Namespace, default: str) -> tuple[Path, bool]:
     """Returns the path of a contact sheet, and whether the sheet may replace a file."""
-    from vidstyle.media.sequences import LiteralPath, check_not_stream
+    from vidstyle.media.images.sequences import LiteralPath, check_not_stream
 
     sheet: Path = LiteralPath(to_path(arguments.output or default))
     if arguments.output and arguments.overwrite and sheet.is_symlink():  # as for any named output
@@ -196,7 +196,7 @@ def _name_sheet(arguments: argparse.Namespace, default: str) -> tuple[Path, bool
 
 def _run_frame_export(arguments: argparse.Namespace) -> str:
     """Exports frames for the user to paint over, and returns instructions for the next step."""
-    from vidstyle.pipeline.painting_files import export_frames
+    from vidstyle.pipeline.job.painting_files import export_frames
 
     directory, settings = arguments.export_keyframes, settings_of(arguments)
     source, styles = to_path(arguments.source), to_paths(arguments.styles)

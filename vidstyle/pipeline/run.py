@@ -13,16 +13,21 @@ from vidstyle.config.settings import Settings
 from vidstyle.console import ProgressBar
 from vidstyle.errors import UsageError, WorkspaceError, translate_memory_errors
 from vidstyle.paths import PathLike
-from vidstyle.pipeline.chunks import is_output_partly_moved
-from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.preparation import prepare_job
-from vidstyle.pipeline.validation import check_job, check_workers, find_unmet_needs, report_blend
-from vidstyle.pipeline.workspace import Workspace
+from vidstyle.pipeline.chunks.store import is_output_partly_moved
+from vidstyle.pipeline.job.description import Job
+from vidstyle.pipeline.job.preparation import prepare_job
+from vidstyle.pipeline.job.validation import (
+    check_job,
+    check_workers,
+    find_unmet_needs,
+    report_blend,
+)
+from vidstyle.pipeline.workspace.directory import Workspace
 from vidstyle.progress import Progress, record_stage_times
 
 if TYPE_CHECKING:
-    from vidstyle.pipeline.job_inputs import JobInputs
-    from vidstyle.pipeline.planning import Plan
+    from vidstyle.pipeline.job.job_inputs import JobInputs
+    from vidstyle.pipeline.plan.planning import Plan
 
 logger = logging.getLogger(__name__)
 
@@ -110,8 +115,8 @@ def run_job(
         progress.stage("starting")
         job = prepare_job(job, fresh)
         from vidstyle.device import default_torch_state
-        from vidstyle.pipeline.job_inputs import JobInputs
-        from vidstyle.pipeline.planning import plan_job, start_afresh
+        from vidstyle.pipeline.job.job_inputs import JobInputs
+        from vidstyle.pipeline.plan.planning import plan_job, start_afresh
         from vidstyle.pipeline.scheduler import on_local_device, stylize_on_workers
 
         stack.enter_context(default_torch_state())
@@ -150,9 +155,9 @@ def _complete_chunks(inputs: JobInputs, plan: Plan, progress: Progress) -> None:
     Raises:
         WorkspaceError: the workspace cannot be written, or a file in the workspace is damaged.
     """
-    from vidstyle.pipeline.encoder import ChunkEncoder
+    from vidstyle.pipeline.chunks.encoder import ChunkEncoder
+    from vidstyle.pipeline.job.tracked_masks import track_masks
     from vidstyle.pipeline.segments import stylize_shots
-    from vidstyle.pipeline.tracked_masks import track_masks
 
     chunks, frame_count = plan.chunks, inputs.source.info.frames
     inputs.frames = store = chunks.frames

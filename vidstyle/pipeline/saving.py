@@ -4,8 +4,8 @@ from collections.abc import Callable, Iterable
 from concurrent.futures import Future, wait
 
 from vidstyle.concurrency import TaskQueue, thread_count
-from vidstyle.pipeline.checkpoints import to_arrays
-from vidstyle.pipeline.frame_store import FrameStore
+from vidstyle.pipeline.workspace.checkpoints import to_arrays
+from vidstyle.pipeline.workspace.frame_store import FrameStore
 from vidstyle.progress import timed
 from vidstyle.temporal.driver import StylizedFrame
 from vidstyle.types import ImageArray

@@ -25,25 +25,25 @@ import torch
 from vidstyle.device import default_torch_state, resolve_device
 from vidstyle.errors import UsageError, translate_memory_errors
 from vidstyle.networks.weights import resolve_model
-from vidstyle.pipeline.chunks import ChunkStore
-from vidstyle.pipeline.cluster import RayWorkers, connect_ray
-from vidstyle.pipeline.encoder import ChunkEncoder
-from vidstyle.pipeline.frame_store import FrameStore
-from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.job_inputs import JobInputs
-from vidstyle.pipeline.local_workers import LocalWorkers
-from vidstyle.pipeline.planning import plan_job, start_afresh
-from vidstyle.pipeline.preparation import PreparedJob, prepare_job
+from vidstyle.pipeline.chunks.encoder import ChunkEncoder
+from vidstyle.pipeline.chunks.store import ChunkStore
+from vidstyle.pipeline.job.description import Job
+from vidstyle.pipeline.job.job_inputs import JobInputs
+from vidstyle.pipeline.job.preparation import PreparedJob, prepare_job
+from vidstyle.pipeline.job.tracked_masks import track_masks
+from vidstyle.pipeline.job.validation import check_inputs
+from vidstyle.pipeline.plan.planning import plan_job, start_afresh
 from vidstyle.pipeline.segments import (
     Segment,
     load_segments,
     split_evenly,
     stylize_segment,
 )
-from vidstyle.pipeline.tracked_masks import track_masks
-from vidstyle.pipeline.validation import check_inputs
-from vidstyle.pipeline.workers import Workers, uses_cluster
-from vidstyle.pipeline.workspace import Workspace
+from vidstyle.pipeline.workers.cluster import RayWorkers, connect_ray
+from vidstyle.pipeline.workers.interface import Workers, uses_cluster
+from vidstyle.pipeline.workers.local import LocalWorkers
+from vidstyle.pipeline.workspace.directory import Workspace
+from vidstyle.pipeline.workspace.frame_store import FrameStore
 from vidstyle.progress import Progress
 from vidstyle.shots.scan import ShotScan
 

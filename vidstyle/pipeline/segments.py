@@ -9,7 +9,6 @@ counts as a shot of its own. A frame is *unfinished* if it is neither saved nor 
 import logging
 from collections.abc import Generator, Iterable, Iterator
 from contextlib import closing, suppress
-from dataclasses import replace
 from itertools import islice, pairwise
 from typing import NamedTuple
 
@@ -19,18 +18,16 @@ from vidstyle._version import __version__
 from vidstyle.config.settings import Settings
 from vidstyle.console import ProgressMeter
 from vidstyle.errors import MediaError
-from vidstyle.media.cursor import FrameCursor
-from vidstyle.media.source import Source
+from vidstyle.media.decoding.cursor import FrameCursor
 from vidstyle.ops.resize import resize
-from vidstyle.pipeline.checkpoints import from_arrays
-from vidstyle.pipeline.chunk_records import CHUNK_FRAMES
-from vidstyle.pipeline.encoder import ChunkEncoder
-from vidstyle.pipeline.frame_store import FrameStore
-from vidstyle.pipeline.job_inputs import JobInputs
+from vidstyle.pipeline.chunks.encoder import ChunkEncoder
+from vidstyle.pipeline.chunks.records import CHUNK_FRAMES
+from vidstyle.pipeline.job.job_inputs import JobInputs
+from vidstyle.pipeline.plan.scans import closes_loop, scan_shots
 from vidstyle.pipeline.saving import save_frames
-from vidstyle.pipeline.scans import scan_shots
+from vidstyle.pipeline.workspace.checkpoints import from_arrays
+from vidstyle.pipeline.workspace.frame_store import FrameStore
 from vidstyle.progress import Progress, timed
-from vidstyle.shots.cuts import split_shots
 from vidstyle.shots.scan import ShotScan
 from vidstyle.temporal.driver import (
     WHOLE_SHOT,
@@ -213,13 +210,3 @@ def _end_keyframe(inputs: JobInputs, segment: Segment, store: FrameStore) -> End
         return next(_stylize(inputs, following, store, _decode(inputs, following.frames))).image
 
     return EndKeyframe(inputs.source.frame_at(index), read_or_stylize, scan)
-
-
-def closes_loop(source: Source, settings: Settings, shot: range) -> bool:
-    """Returns whether a shot ends a loop, and leads into the first frame without a cut."""
-    last = source.info.frames - 1
-    if not (settings.loop and last in shot):
-        return False
-    # Reset `section`: the cuts of `--cuts` lie inside the video, not between its two ends.
-    ends = (replace(frame, section=0) for frame in map(source.frame_at, [last, 0]))
-    return 0 in shot or len([*split_shots(ends)]) == 1

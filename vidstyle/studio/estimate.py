@@ -1,10 +1,10 @@
 """Estimates the run time of the studio's job from the run time of its preview."""
 
 from vidstyle.config.settings import Settings
-from vidstyle.media.source import RenderFormat, choose_render_format
+from vidstyle.media.decoding.source import RenderFormat, choose_render_format
 from vidstyle.nst.schedule import plan_image
 from vidstyle.ops.resize import size_of
-from vidstyle.pipeline.preview import MAX_PREVIEW_STEPS, preview_settings
+from vidstyle.pipeline.preview.previews import MAX_PREVIEW_STEPS, preview_settings
 from vidstyle.temporal.driver import StylizedFrame
 from vidstyle.types import MediaInfo
 

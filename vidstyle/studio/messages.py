@@ -8,7 +8,7 @@ from contextvars import ContextVar
 
 from gradio.utils import get_upload_folder
 
-from vidstyle.pipeline import tracked_masks
+from vidstyle.pipeline.job import tracked_masks
 from vidstyle.progress import PEOPLE_LOGGER
 
 Warnings = dict[str, str]

@@ -7,11 +7,11 @@ from pathlib import Path
 from typing import Any
 
 from vidstyle.config.settings import Settings
-from vidstyle.media.images import shorten_name
-from vidstyle.media.sequences import LiteralPath, frame_name
-from vidstyle.media.source import Source
-from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.preview import preview_settings
+from vidstyle.media.decoding.source import Source
+from vidstyle.media.images.files import shorten_name
+from vidstyle.media.images.sequences import LiteralPath, frame_name
+from vidstyle.pipeline.job.description import Job
+from vidstyle.pipeline.preview.previews import preview_settings
 from vidstyle.studio.selection import Selection
 from vidstyle.types import Frame
 

@@ -19,10 +19,10 @@ import torch
 
 from vidstyle.device import resolve_device
 from vidstyle.errors import UsageError
-from vidstyle.media.sequences import frame_name, list_images
-from vidstyle.media.source import Source
+from vidstyle.media.decoding.source import Source
+from vidstyle.media.images.sequences import frame_name, list_images
 from vidstyle.ops.resize import size_of
-from vidstyle.pipeline.mask_directory import MAX_MASK_SIDE_PX, MaskDirectory, write_mask
+from vidstyle.pipeline.workspace.mask_directory import MAX_MASK_SIDE_PX, MaskDirectory, write_mask
 from vidstyle.shots.cuts import split_shots
 from vidstyle.tracking.named import select_nothing
 from vidstyle.tracking.segment import NEGATIVE, POSITIVE, Point, segment

@@ -15,11 +15,11 @@ from PIL import Image
 from vidstyle.concurrency import stop_conditions
 from vidstyle.config.settings import Settings
 from vidstyle.errors import UsageError, translate_memory_errors
-from vidstyle.media.images import read_style, write_image
-from vidstyle.media.sequences import frame_name
-from vidstyle.media.source import open_source
-from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.painting_files import find_paintings
+from vidstyle.media.decoding.source import open_source
+from vidstyle.media.images.files import read_style, write_image
+from vidstyle.media.images.sequences import frame_name
+from vidstyle.pipeline.job.description import Job
+from vidstyle.pipeline.job.painting_files import find_paintings
 from vidstyle.studio.estimate import relative_cost
 from vidstyle.studio.messages import Warnings, collect_warnings, format_error
 from vidstyle.studio.parameters import Parameters

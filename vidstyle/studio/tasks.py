@@ -9,12 +9,12 @@ from PIL import Image
 
 from vidstyle.console import ProgressMeter
 from vidstyle.errors import UsageError
-from vidstyle.pipeline.frame_store import FrameStore
-from vidstyle.pipeline.job_inputs import JobInputs
-from vidstyle.pipeline.layout import make_key
-from vidstyle.pipeline.preparation import PreparedJob, prepare_preview
+from vidstyle.pipeline.job.job_inputs import JobInputs
+from vidstyle.pipeline.job.preparation import PreparedJob, prepare_preview
+from vidstyle.pipeline.job.tracked_masks import NothingSelectedError, list_presence
 from vidstyle.pipeline.run import run_job
-from vidstyle.pipeline.tracked_masks import NothingSelectedError, list_presence
+from vidstyle.pipeline.workspace.frame_store import FrameStore
+from vidstyle.pipeline.workspace.layout import make_key
 from vidstyle.progress import Step
 from vidstyle.studio.messages import Warnings
 from vidstyle.studio.parameters import PREVIEW_SIDE_PX, Parameters

@@ -11,8 +11,8 @@ from gradio.image_utils import encode_image_to_base64
 from PIL import Image, ImageFilter
 
 from vidstyle.console import format_duration
-from vidstyle.media.images import read_style
-from vidstyle.media.sequences import format_frames
+from vidstyle.media.images.files import read_style
+from vidstyle.media.images.sequences import format_frames
 from vidstyle.studio.equivalent_command import format_equivalent_command
 from vidstyle.studio.estimate import find_job_sizes
 from vidstyle.studio.parameters import Parameters

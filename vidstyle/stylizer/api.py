@@ -23,7 +23,19 @@ from vidstyle.device import default_torch_state
 from vidstyle.engine import Engine, LookEngines, find_palette
 from vidstyle.errors import UsageError, translate_memory_errors
 from vidstyle.finisher import FrameFinisher
-from vidstyle.media.arrays import (
+from vidstyle.media.decoding.source import (
+    DEFAULT_FPS,
+    check_init_image,
+    choose_render_format,
+    fill_transparent_pixels,
+)
+from vidstyle.media.decoding.timeline import exact_rate
+from vidstyle.media.images.files import (
+    split_alpha,
+    stack_alpha,
+    to_style,
+)
+from vidstyle.media.user_inputs.arrays import (
     ImageLike,
     MaskLike,
     Restorer,
@@ -32,20 +44,8 @@ from vidstyle.media.arrays import (
     mask_reader,
     to_pixels,
 )
-from vidstyle.media.images import (
-    split_alpha,
-    stack_alpha,
-    to_style,
-)
-from vidstyle.media.masks import check_mask, read_masks
-from vidstyle.media.paintings import Paintings, check_painting_size
-from vidstyle.media.source import (
-    DEFAULT_FPS,
-    check_init_image,
-    choose_render_format,
-    fill_transparent_pixels,
-)
-from vidstyle.media.timeline import exact_rate
+from vidstyle.media.user_inputs.masks import check_mask, read_masks
+from vidstyle.media.user_inputs.paintings import Paintings, check_painting_size
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.paths import PathLike, is_path, to_path
 from vidstyle.progress import StepCallback, ignore_progress

@@ -9,8 +9,8 @@ from typing import Any
 
 from vidstyle.config.settings import Settings
 from vidstyle.config.shot_looks import choose_look
-from vidstyle.media.paintings import Paintings
-from vidstyle.media.spool import Spool
+from vidstyle.media.user_inputs.paintings import Paintings
+from vidstyle.media.user_inputs.spool import Spool
 from vidstyle.shots.cuts import split_shots
 from vidstyle.shots.scan import (
     ShotScan,

@@ -1,0 +1,137 @@
+"""Workspaces that earlier versions wrote open with their finished frames.
+
+The workspaces show `sample_media/clip.mp4`, and share its licence.
+"""
+
+import json
+import shutil
+from collections import Counter
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+from tests.pipeline.helpers import Interrupted, Recorder, make_style, read_stack, write_png
+from tests.pipeline.plan.workspaces.write import CASES, CLIP, DIRECTORY, FORMATS, SETTINGS, STYLE
+from vidstyle import UsageError, stylize
+from vidstyle.media.images.files import read_image
+
+ROOT = Path(__file__).parents[3]
+FRAME_COUNT = 12
+
+pytestmark = pytest.mark.usefixtures("real_hub")  # a workspace has a digest of the weights' file
+every_format = pytest.mark.parametrize("number", FORMATS.values())
+
+
+def unpack(case, directory, number=1):
+    shutil.unpack_archive(DIRECTORY / f"{case}-{number}.zip", directory)
+    return directory / "out.mp4.vidstyle"
+
+
+def read_frames(workspace):
+    """Counts the saved frames by their pixels."""
+    return Counter(read_image(file).tobytes() for file in workspace.glob("frames/*.png"))
+
+
+def run(case, directory, style=ROOT / STYLE, progress=None, **changes):
+    """Runs the job of a workspace, and returns its recorder."""
+    progress, arguments = progress or Recorder(), SETTINGS | CASES[case] | changes
+    output = directory / "out.mp4"
+    stylize(ROOT / CLIP, style, output, progress=progress, overwrite=True, **arguments)
+    return progress
+
+
+@every_format
+@pytest.mark.parametrize("case", ["kept", "painted"])
+def test_kept_workspace_needs_no_stylization(case, number, tmp_path):
+    workspace = unpack(case, tmp_path, number)
+    frames = read_frames(workspace)
+    recorder = run(case, tmp_path, strength=0.9)
+    assert recorder.reports == ["Reusing 2 of 2 shots (12 of 12 frames)."]
+    assert not recorder.steps
+    assert read_frames(workspace) == frames
+    assert frames.total() == len(read_stack(tmp_path / "out.mp4")) == FRAME_COUNT
+
+
+@every_format
+def test_encoded_chunk_whose_frames_are_deleted_is_reused(number, tmp_path):
+    chunks = unpack("encoded", tmp_path, number).glob("chunks/*.mp4")
+    expected = np.concatenate([*map(read_stack, sorted(chunks))])
+    assert not run("encoded", tmp_path).frames
+    np.testing.assert_array_equal(read_stack(tmp_path / "out.mp4"), expected)
+
+
+@every_format
+def test_interrupted_job_keeps_its_frames(number, tmp_path):
+    workspace = unpack("interrupted", tmp_path, number)
+    frames = read_frames(workspace)
+    assert frames
+    run("interrupted", tmp_path, keep_workspace=True)
+    assert frames <= read_frames(workspace)
+
+
+def test_interrupted_shot_goes_on_from_its_last_frame(tmp_path):
+    workspace = unpack("interrupted", tmp_path)
+    for file in workspace.glob("frames/*.png"):  # as if that version had had another look
+        write_png(file, 255 - read_image(file))
+    frames, last = read_frames(workspace), read_image(workspace / "frames/0000008.png")
+    recorder = run("interrupted", tmp_path, keep_workspace=True)
+    assert recorder.started == [(FRAME_COUNT, 9)]
+    assert frames < read_frames(workspace)
+    following = read_image(next(workspace.glob("frames/*-0000005.png"))).astype(int)
+    assert np.abs(following - last).mean() < np.abs(following - (255 - last)).mean() / 3
+
+
+def test_settings_that_format_1_has_not_stored_do_not_count_as_changed(tmp_path):
+    workspace = unpack("interrupted", tmp_path)
+    for file in sorted(workspace.glob("frames/*.png"))[4:]:
+        file.unlink()
+    (report,) = run("interrupted", tmp_path, crf=30).reports
+    assert report == "Reusing 1 of 2 shots (4 of 12 frames); resuming the rest."
+
+
+def test_first_job_may_already_be_a_revision(tmp_path):
+    unpack("kept", tmp_path)
+    assert run("kept", tmp_path, shots=[{"at": "8f", "style_weight": 2}]).frames == [*range(4, 12)]
+
+
+def test_interrupted_job_with_another_style_leaves_the_old_frames(tmp_path, caplog):
+    unpack("kept", tmp_path)
+    with pytest.raises(Interrupted):
+        run("kept", tmp_path, make_style(tmp_path / "other.png"), Recorder(stop_after=2))
+    assert "run their command once" in caplog.text
+    assert not run("kept", tmp_path).frames
+
+
+def test_later_format_is_refused_and_kept(tmp_path):
+    workspace = unpack("kept", tmp_path)
+    frames = read_frames(workspace)
+    (workspace / "job.json").write_text(json.dumps({"format": 99, "version of vidstyle": "9.0"}))
+    with pytest.raises(UsageError, match=r"format of vidstyle 9\.0; upgrade"):
+        run("kept", tmp_path)
+    assert read_frames(workspace) == frames
+
+
+@every_format
+def test_kept_workspace_stays_without_the_flag(number, tmp_path):
+    workspace = unpack("kept", tmp_path, number)
+    frames = read_frames(workspace)
+    run("kept", tmp_path, keep_workspace=False)
+    assert read_frames(workspace) == frames
+
+
+@every_format
+def test_workspace_that_was_not_kept_goes_once_its_job_is_done(number, tmp_path):
+    workspace = unpack("encoded", tmp_path, number)
+    run("encoded", tmp_path)
+    assert not workspace.exists()
+
+
+@pytest.mark.parametrize("case", ["kept", "encoded"])
+@pytest.mark.parametrize("has_other_style", [False, True])
+def test_conversion_waits_for_the_old_command(case, has_other_style, tmp_path):
+    unpack(case, tmp_path)
+    style = make_style(tmp_path / "other.png") if has_other_style else ROOT / STYLE
+    for _ in range(2):
+        run(case, tmp_path, style, style_weight=0)
+    assert not run(case, tmp_path).frames

@@ -1,0 +1,130 @@
+"""A job stylizes only the shots that its workspace lacks, and equals a fresh job."""
+
+import numpy as np
+import pytest
+
+from tests.pipeline.helpers import (
+    Interrupted,
+    Recorder,
+    make_style,
+    read_stack,
+    write_png,
+)
+from tests.pipeline.plan.film import SHOTS, Film
+from tests.scenes import procedural_image
+
+
+@pytest.fixture
+def film(tmp_path):
+    return Film(tmp_path)
+
+
+def test_new_look_costs_its_shot(film):
+    assert not film.run().reports
+    approved = read_stack(film.output)
+    other = make_style(film.directory / "other.png", seed=9)
+    recorder = film.revise(shots=[{"at": "4f", "style": other}])
+    assert recorder.reports == ["Reusing 1 of 2 shots (3 of 6 frames); changed in the rest: style."]
+    assert (recorder.started, recorder.frames) == ([(6, 3)], [3, 4, 5])
+    is_changed = (read_stack(film.output) != approved).any(axis=(1, 2, 3))
+    assert is_changed.tolist() == 3 * [False] + 3 * [True]
+
+
+@pytest.mark.parametrize(
+    ("edit", "stylized"), [("ba", []), ("cab", [0, 1, 2]), ("b", []), ("aba", [])]
+)
+def test_shots_are_found_in_a_new_edit(film, edit, stylized):
+    film.run()
+    film.edit(edit)
+    assert film.revise().frames == stylized
+
+
+def test_trial_of_one_shot_counts_for_the_whole_film(film):
+    film.run(start="3f")
+    assert film.revise().frames == [0, 1, 2]
+
+
+def test_changed_setting_is_named(film):
+    film.run()
+    (report,) = film.revise(style_scale=2).reports
+    assert report == "Reusing 0 of 2 shots (0 of 6 frames); changed in the rest: --style-scale."
+
+
+def test_change_to_and_from_the_footage_names_only_the_style(film):
+    film.run()
+    for shots in [{"at": "4f", "style": "none"}], []:
+        (report,) = film.run(shots=shots).reports
+        assert report == "Reusing 1 of 2 shots (3 of 6 frames); changed in the rest: style."
+
+
+def test_mask_that_is_saved_again_costs_its_shot(film):
+    masks = film.directory / "masks"
+    masks.mkdir()
+    mask = np.zeros((32, 48), np.uint8)
+    mask[:, :24] = 255
+    for index in range(6):
+        write_png(masks / f"{index}.png", mask)
+    film.run(mask=[masks])
+    write_png(masks / "4.png", 255 - mask)
+    assert film.revise(mask=[masks]).frames == [3, 4, 5]
+
+
+def test_painting_that_is_saved_again_costs_its_shot(film):
+    painting = write_png(film.directory / "frame_000001.png", procedural_image(32, 48, 1))
+    film.run(keyframes=[painting])
+    write_png(painting, procedural_image(32, 48, 2))
+    assert film.revise(keyframes=[painting]).frames == [0, 1, 2]
+
+
+@pytest.mark.parametrize("keywords", [{"loop": True}, {"recolor_style": True}], ids=str)
+def test_first_shot_reaches_the_last_where_it_should(film, keywords):
+    film.run(**keywords)
+    film.edit("cb")
+    assert film.revise(**keywords).frames == [*range(6)]
+
+
+@pytest.mark.parametrize("typo", [{"style_weight": 3}, {"strength": 0.1, "keep_workspace": False}])
+def test_mistyped_flag_and_interruption_lose_nothing(film, typo):
+    class Interrupter(Recorder):
+        def stage(self, name, done=0, total=0):
+            if name == "joining the chunks":
+                raise Interrupted
+
+    film.run()
+    with pytest.raises(Interrupted):
+        film.run(Interrupter(), **typo)
+    assert not film.revise(strength=0.5).frames
+
+
+def test_kept_workspace_holds_only_the_current_shots(film):
+    def list_files(workspace):
+        return {file.relative_to(workspace) for file in workspace.rglob("*") if file.is_file()}
+
+    film.run()
+    film.edit("ac")
+    film.revise()
+    assert list_files(film.workspace) == list_files(film.directory / "fresh.mkv.vidstyle")
+
+
+@pytest.mark.parametrize("codec", ["h264", "hevc"])
+def test_chunks_of_short_shots_join_after_a_new_edit(film, codec):
+    film.run(codec=codec)
+    film.edit("bca")
+    assert film.revise(codec=codec).frames == [3, 4, 5]
+    assert len(read_stack(film.output)) == 9
+
+
+def test_noisy_shot_does_not_depend_on_its_place(film, monkeypatch):
+    noise = np.random.default_rng(0).normal(0, 6, (9, 32, 48, 3))
+    monkeypatch.setitem(SHOTS, "n", [*(SHOTS["b"][0] + noise).clip(0, 255).astype(np.uint8)])
+    film.edit("n")
+    film.run(cuts=["none"])
+    film.edit("an")
+    assert film.revise(cuts=["none", "3f"]).frames == [0, 1, 2]
+
+
+def test_output_size_counts_for_a_shot_that_borrows_a_painting(film):
+    painting = write_png(film.directory / "frame_000004.png", procedural_image(32, 48, 1))
+    film.style = []
+    film.run(keyframes=[painting], render_size=24, size=36)
+    assert film.revise(keyframes=[painting], render_size=24).frames == [*range(6)]

@@ -1,0 +1,1 @@
+"""Checks an output's path, and writes frames in its format."""

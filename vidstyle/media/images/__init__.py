@@ -1,0 +1,1 @@
+"""Image files, their colours, and the names of image sequences."""

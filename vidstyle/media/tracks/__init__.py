@@ -1,0 +1,1 @@
+"""Copies the audio, subtitles, tags and timecode of a video."""

@@ -1,0 +1,1 @@
+"""The inputs besides the video: masks, paintings, and images in memory."""

@@ -1,0 +1,1 @@
+"""Finishes and encodes stylized frames in chunks, and joins the chunks."""

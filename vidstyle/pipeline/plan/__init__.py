@@ -1,0 +1,1 @@
+"""Finds a job's shots, and which of them the workspace holds already."""

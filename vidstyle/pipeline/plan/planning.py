@@ -1,0 +1,164 @@
+"""Decides which frames of a job its workspace holds already. Resuming and revising are the same."""
+
+import shutil
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import NamedTuple
+
+from vidstyle._version import __version__
+from vidstyle.media.encoding.output import output_kind
+from vidstyle.media.images.files import atomic_write
+from vidstyle.networks.weights import load_vgg
+from vidstyle.pipeline.chunks.records import describe_encoding, divide_into_chunks
+from vidstyle.pipeline.chunks.store import ChunkStore
+from vidstyle.pipeline.job.preparation import PreparedJob
+from vidstyle.pipeline.job.tracked_masks import track_masks
+from vidstyle.pipeline.plan.fingerprint import Fingerprinter, stays_as_filmed
+from vidstyle.pipeline.plan.migration import migrate
+from vidstyle.pipeline.plan.scans import make_scan_key, scan_looks
+from vidstyle.pipeline.workspace.directory import Workspace
+from vidstyle.pipeline.workspace.disk import list_names, translate_disk_errors
+from vidstyle.pipeline.workspace.frame_store import FrameStore
+from vidstyle.pipeline.workspace.layout import FRAMES_NAME, Layout, StoredShot, make_key
+from vidstyle.progress import Progress
+from vidstyle.shots.scan import ShotScan, list_scan_settings
+
+
+class Plan(NamedTuple):
+    """The shots of a job, and the stores of their frames and chunks."""
+
+    scans: list[ShotScan]
+    """The scan of each shot."""
+    chunks: ChunkStore
+    summary: str
+    """A line on what the job reuses, and on what has changed. Empty in a new workspace."""
+
+
+def plan_job(job: PreparedJob, workspace: Workspace, keep_frames: bool, progress: Progress) -> Plan:
+    """Scans a job's input, and records the job's layout in the locked workspace.
+
+    Nothing is deleted but damaged files, and this same job's frames that are encoded.
+
+    Args:
+        keep_frames: whether this job and all later ones keep the frames of encoded chunks.
+
+    Raises:
+        UsageError: two entries of `shots` name one shot.
+    """
+    migrate(job, workspace, lambda old_job: _lay_out(old_job, workspace, progress)[1])
+    earlier = workspace.read_layout()
+    scans, layout = _lay_out(job, workspace, progress)
+    layout.is_kept = keep_frames = keep_frames or earlier.is_kept
+    if (job.settings.start or job.settings.end) and workspace.list_work():
+        has_other_frames = layout.list_frame_digests() != earlier.list_frame_digests()
+        layout.is_trial = keep_frames or earlier.is_trial or has_other_frames
+    directory, is_single = workspace.chunk_directory, output_kind(job.output) == "image"
+    layout.chunks = divide_into_chunks(layout, directory, is_single)
+    layout.converted = earlier.converted - layout.list_names()
+    store = FrameStore(workspace.directory, layout)
+
+    # A job with a mistyped flag must not use up the frames with which the right job would resume.
+    saved_names = list_names(workspace.directory / "frames")
+    layout.command = make_key([dict(job.settings), layout.encoding, keep_frames])
+    if saved_names and layout.command != earlier.command and not keep_frames:
+        checkpoints = store.find_checkpoints(range(layout.shots[-1].frames.stop))
+        layout.protected = frozenset(store.saved_frames().union(checkpoints))
+        layout.command = earlier.command
+    begun = {name[:16] for name in saved_names}
+    layout.versions = {key: value for key, value in earlier.versions.items() if key in begun}
+    layout.versions = {shot.key: __version__ for shot in layout.shots} | layout.versions
+    workspace.write_layout(layout)
+
+    _copy_repeated_shots(store)
+    chunks = ChunkStore(job, store)
+    chunks.prepare()
+    return Plan(scans, chunks, _summarize(store, earlier))
+
+
+def start_afresh(job: PreparedJob, progress: Progress) -> None:
+    """Empties a job's workspace, but only after all steps at which the job could be refused.
+
+    Those steps run in a temporary workspace, whose scans and masks the job then takes over.
+    """
+    workspace = Workspace(job.workspace_directory)
+    workspace.check_ownership()
+    if not workspace.directory.exists():
+        return
+    for model in {look.settings.model_file for look in job.list_looks()} - {None}:
+        load_vgg(str(model))
+    with TemporaryDirectory() as directory, Workspace(Path(directory)) as trial:
+        track_masks(job, plan_job(job, trial, False, progress).chunks.frames, progress)
+        workspace.clear()
+        with workspace, translate_disk_errors(workspace.directory):
+            for part in filter(Path.is_dir, trial.directory.iterdir()):
+                shutil.copytree(part, workspace.directory / part.name, dirs_exist_ok=True)
+
+
+def _lay_out(
+    job: PreparedJob, workspace: Workspace, progress: Progress
+) -> tuple[list[ShotScan], Layout]:
+    """Returns the scans of a job's shots, and the job's layout without chunks."""
+    source, output_source = job.open_sources()
+    aliases = workspace.read_layout().aliases
+    fingerprinter = Fingerprinter(job, source, aliases)  # a download may fail, so it is first
+    scanned = scan_looks(job, source, workspace.directory, progress)
+    kinds = {list_scan_settings(look.settings): look.settings for look in job.list_looks()}
+    layout = Layout(
+        shots=fingerprinter.describe_shots(scanned),
+        scan_keys=[make_scan_key(job, source, settings) for settings in kinds.values()],
+        encoding=describe_encoding(job, output_source),
+        aliases=aliases,
+    )
+    job.stamps.check_all()
+    return [shot.scan for shot, _ in scanned], layout
+
+
+def _copy_repeated_shots(store: FrameStore) -> None:
+    """Gives a shot that a new edit shows once more the saved frames of its first appearance."""
+    saved, finished = store.saved_frames(), store.finished_frames()
+    for shot in store.layout.shots:
+        key = make_key(shot.fingerprint)
+        if shot.key == key:
+            continue
+        original = next(other for other in store.layout.shots if other.key == key)
+        if saved.issuperset(original.frames):
+            for index, copied in zip(original.frames, shot.frames, strict=True):
+                if copied not in finished:
+                    target = store.frame_file(copied)
+                    with translate_disk_errors(target), atomic_write(target) as temporary:
+                        shutil.copyfile(store.frame_file(index), temporary)
+
+
+def _summarize(store: FrameStore, earlier: Layout) -> str:
+    """Returns `Plan.summary`, given the layout of the job before."""
+    layout, finished = store.layout, store.finished_frames()
+    if not (finished or earlier.shots):
+        return ""
+    others = [shot for shot in layout.shots if not finished.issuperset(shot.frames)]
+    count, total = len(layout.shots), layout.shots[-1].frames.stop
+    text = f"Reusing {count - len(others)} of {count} shot{'s' * (count > 1)}"
+    text += f" ({len(finished)} of {total} frames)"
+    restarted = (shot for shot in others if shot.first not in finished)
+    changes = {name for shot in restarted for name in _list_changes(shot, layout, earlier)}
+    if changes:
+        return f"{text}; changed in the rest: {', '.join(sorted(changes))}."
+    return f"{text}; resuming the rest." if others else f"{text}."
+
+
+def _list_changes(shot: StoredShot, layout: Layout, earlier: Layout) -> set[str]:
+    """Returns the names of what differs between an unfinished shot and its earlier version."""
+
+    def compare(first: dict[str, str], second: dict[str, str]) -> set[str]:
+        return {name for name, _ in first.items() ^ second.items()}
+
+    frames = shot.fingerprint[FRAMES_NAME]
+    versions = [other for other in earlier.shots if other.fingerprint.get(FRAMES_NAME) == frames]
+    if not versions:
+        return {FRAMES_NAME} if earlier.shots else set()
+    other = min(versions, key=lambda other: len(compare(shot.fingerprint, other.fingerprint)))
+    if stays_as_filmed(shot.fingerprint) != stays_as_filmed(other.fingerprint):
+        return {"style"}  # one of the two lists no settings, changed or not
+    return compare(shot.fingerprint, other.fingerprint) or (
+        # The frames were deleted once they were encoded.
+        compare(shot.finishing | layout.encoding, other.finishing | earlier.encoding)
+    )

@@ -1,0 +1,138 @@
+"""Finds and scans the shots of a job's input, and saves the scans for the next run."""
+
+import hashlib
+import logging
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+from fractions import Fraction
+from functools import cache
+from pathlib import Path
+from typing import NamedTuple
+
+from vidstyle._version import __version__
+from vidstyle.config.sections import SourceSettings
+from vidstyle.config.settings import Settings
+from vidstyle.config.shot_looks import choose_look
+from vidstyle.media.decoding.source import Source
+from vidstyle.media.decoding.timeline import find_regular_rate, snap_to_frame_rate
+from vidstyle.pipeline.job.looks import locate_looks
+from vidstyle.pipeline.job.preparation import PreparedJob
+from vidstyle.pipeline.workspace.checkpoints import from_arrays, to_arrays
+from vidstyle.pipeline.workspace.disk import read_arrays, write_arrays
+from vidstyle.pipeline.workspace.layout import make_key
+from vidstyle.progress import Progress
+from vidstyle.shots.cuts import split_shots
+from vidstyle.shots.scan import ShotScan, list_scan_settings, scan_shot
+from vidstyle.types import WHOLE_IMAGE, Frame
+
+logger = logging.getLogger(__name__)
+
+
+class ScannedShot(NamedTuple):
+    """The scan of a shot, and what identifies the shot's frames wherever the shot lies."""
+
+    scan: ShotScan
+    frames_key: str
+    """Digest of the decoded frames, and of their times since the start of the shot."""
+    letterbox_key: str
+    """Digest of each frame's letterbox, which can depend on the frames around the shot."""
+    unrounded_key: str
+    """`frames_key` with the times as the input has them, for `Layout.aliases`."""
+
+
+def scan_looks(
+    job: PreparedJob, source: Source, directory: Path | None, progress: Progress
+) -> list[tuple[ScannedShot, int]]:
+    """Returns each shot, scanned with its own settings, and the position of the shot's look.
+
+    Args:
+        directory: the locked workspace in which the scans are saved, if any.
+
+    Raises:
+        UsageError: two entries of `shots` name one shot.
+    """
+    looks, indices = job.list_looks(), locate_looks(job, source)
+    scans: dict[object, list[ScannedShot]] = {}
+
+    def scan_all(settings: Settings) -> list[ScannedShot]:
+        kind = list_scan_settings(settings)
+        if kind not in scans:
+            scans[kind] = [*scan_shots(job, source, settings, directory, progress)]
+        return scans[kind]
+
+    chosen = [
+        choose_look(shot.scan.frames, indices, job.settings) for shot in scan_all(job.settings)
+    ]
+    return [(scan_all(looks[look].settings)[number], look) for number, look in enumerate(chosen)]
+
+
+def make_scan_key(job: PreparedJob, source: Source, settings: Settings) -> str:
+    """Returns a digest of all that decides the scans of a job's input under a look's settings."""
+    files = [*map(job.stamps.find_digest, dict.fromkeys(source.input_files))]
+    selection = [getattr(settings, keyword) for keyword in SourceSettings.model_fields]
+    frame_format = source.info.kind, source.info.size, source.info.bytes_per_channel
+    method = list_scan_settings(settings), __version__, ScannedShot._fields
+    return make_key([files, selection, frame_format, *method])
+
+
+def scan_shots(
+    job: PreparedJob, source: Source, settings: Settings, directory: Path | None, progress: Progress
+) -> Iterator[ScannedShot]:
+    """Lazily yields each shot: read from the workspace `directory`, or scanned and saved there."""
+    info = source.info
+    digests: dict[int, bytes] = {}
+    # The input's times are all snapped or all as stored, so each shot's are snapped for its key.
+    find_rate = cache(lambda: find_regular_rate(source.times, info.rate))
+
+    def read_frames() -> Iterator[Frame]:
+        for frame, digests[frame.index] in source.digested_frames():
+            progress.stage(f"scanning frame {info.number + frame.index}")
+            yield frame
+
+    def scan(frames: Iterable[Frame]) -> ScannedShot:
+        areas: list[object] = []
+
+        def record(frame: Frame) -> Frame:
+            area = frame.active_area
+            areas.append(area != WHOLE_IMAGE and [(side.start, side.stop) for side in area])
+            return frame
+
+        result = scan_shot(map(record, frames), settings)
+        pixels = [*map(digests.pop, result.frames)]
+        times = [source.times[index] - source.times[start] for index in result.frames]
+
+        def hash_frames(times: Iterable[Fraction]) -> str:
+            texts = (f"{time} {info.kind == 'image'};".encode() for time in times)
+            data = b"".join(digest + text for digest, text in zip(pixels, texts, strict=True))
+            return hashlib.sha256(data).hexdigest()[:16]
+
+        key, letterbox = hash_frames(snap_to_frame_rate(times, find_rate())), make_key(areas)
+        return ScannedShot(result, key, letterbox if any(areas) else "", hash_frames(times))
+
+    # Cuts depend on the frames before them, so a missing scan needs the video from its start.
+    shots = split_shots(read_frames(), runs_ahead=True)
+    key = make_scan_key(job, source, settings)
+    start = 0
+    while start < info.frames:
+        file = directory and directory / "scans" / f"{key}-{start:07}.npz"
+        scanned = file and from_arrays(ScannedShot, read_arrays(file, "scanning the shot again"))
+        if not (scanned and scanned.scan.first == start < scanned.scan.frames.stop <= info.frames):
+            shot = next(shot for shot in shots if shot.first == start)
+            number = info.number + start
+            logger.info("%s: shot %d starts at frame %d", info.path.name, shot.index + 1, number)
+            scanned = scan(shot.frames)
+            if file:
+                write_arrays(file, to_arrays(scanned))
+            progress.stage("analysing the shot")
+        yield scanned
+        start = scanned.scan.frames.stop
+
+
+def closes_loop(source: Source, settings: Settings, shot: range) -> bool:
+    """Returns whether a shot ends a loop, and leads into the first frame without a cut."""
+    last = source.info.frames - 1
+    if not (settings.loop and last in shot):
+        return False
+    # Reset `section`: the cuts of `--cuts` lie inside the video, not between its two ends.
+    ends = (replace(frame, section=0) for frame in map(source.frame_at, [last, 0]))
+    return 0 in shot or len([*split_shots(ends)]) == 1

@@ -1,0 +1,1 @@
+"""Writes a contact sheet of presets, styles or shots."""

@@ -1,0 +1,262 @@
+"""The directory with the temporary files of a job: its lock, its manifest and its deletion.
+
+    OUTPUT.vidstyle/
+      job.json                          the format, and the latest job's `Layout`
+      lock, owner                       the job's lock, and the process that has taken the lock
+      scans/KEY-0000400.npz             the scan of the shot from this frame of the input on
+      frames/KEY-0000012.png            a stylized frame of a shot, before compositing
+      checkpoints/KEY-0000024.npz       the state after a keyframe of a shot
+      splits/KEY.json                   where a shot is split into segments
+      chunks/0000250-0000499-ID.mp4     a chunk: frames that are composited and encoded
+      chunks/0000250-0000499-ID.json    the chunk's record; see `vidstyle.pipeline.chunks.store`
+      masks/KEY/                        the tracked masks of a shot
+
+A key is a digest of all that decides a file's content, and a shot's frames count from its start. A
+job therefore finds what it can reuse by name, wherever the shot lies, and overwrites nothing that
+another job could reuse. Only a job that has succeeded, and is no trial, deletes the files of
+other keys.
+
+The process that runs the job locks the directory. Workers do not: two workers that stylize the
+same segment write identical files.
+
+A workspace is untrusted, since a downloaded project can carry one. `Workspace.check_ownership`
+refuses foreign directories and all links, so a path below the workspace cannot lead elsewhere.
+Paths are built from hexadecimal keys and numbers only. Files are replaced, not rewritten, since a
+file can have a hard link outside the workspace.
+"""
+
+import json
+import os
+import platform
+import re
+import shutil
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, Self
+
+from filelock import FileLock
+from pydantic import ValidationError
+
+from vidstyle._version import __version__
+from vidstyle.errors import UsageError, VidstyleError, WorkspaceError
+from vidstyle.paths import delete_spent_file, walk_tree
+from vidstyle.pipeline.workspace.disk import (
+    list_names,
+    read_file,
+    translate_disk_errors,
+    write_text,
+)
+from vidstyle.pipeline.workspace.layout import DETECTOR_NAME, Layout
+from vidstyle.pipeline.workspace.own_files import delete_own_paths
+
+FORMAT = 2
+"""Version of the files' names and contents, which is independent of vidstyle's version.
+`pipeline.plan.migration` converts format 1."""
+VERSION_KEY = "version of vidstyle"
+"""Name under which `job.json` holds the version of vidstyle that has written the file."""
+FORMAT_1_MANIFEST = "job-1.json"
+"""Name under which a `job.json` of format 1 waits until its frames are converted."""
+_LONGEST_PATH = "chunks/.000000/.0000000-0000000-00000000-000.part.jpeg"
+"""The longest path that a job writes, relative to the workspace."""
+_WORK_DIRECTORIES = "frames", "chunks", "masks"
+"""The subdirectories whose files take long to compute."""
+_NAME_START = re.compile(r"\d{7}-\d{7}-[0-9a-f]{8}|[0-9a-f]{16}")
+"""Matches the chunk name or the key with which the name of a file starts."""
+_OWNER_PATTERN = rb"[0-9]+ on .*"
+"""Regular expression for the content of the file `owner`: a process and its host."""
+_UNCLAIMED_PATTERN = r"(\._)?(lock|\.owner\.part|\.DS_Store)"
+"""Regular expression for the file names in a workspace that has no `owner` yet, or no longer."""
+_MAX_WINDOWS_PATH_CHARACTERS = 259
+"""Length of the longest path that Windows accepts by default."""
+
+
+def read_manifest(file: Path) -> dict[str, Any]:
+    """Returns the contents of a workspace's `job.json`, or an empty dict if the file is missing.
+
+    Raises:
+        WorkspaceError: the file cannot be read, or is not a JSON object.
+    """
+    with suppress(ValueError, RecursionError):
+        manifest = json.loads(read_file(file)) if file.exists() else {}
+        if isinstance(manifest, dict):
+            return manifest
+    raise WorkspaceError(f"{file.parent}: {file.name} is damaged; delete the directory")
+
+
+class Workspace:
+    """The directory with a job's temporary files. As a context manager, it holds the job's lock.
+
+    Args:
+        directory: the path of the workspace, from `Job.workspace_directory`.
+
+    Attributes:
+        move_marker: a file that exists while finished frames are being moved into an output
+            directory; see `chunks.store.is_output_partly_moved`.
+    """
+
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
+        self.chunk_directory = directory / "chunks"
+        self.move_marker = self.chunk_directory / "moving"
+        self._manifest_file = directory / "job.json"
+        self._owner_file = directory / "owner"
+        self._lock_file = directory / "lock"
+        self._lock = FileLock(self._lock_file, timeout=0)
+
+    def __enter__(self) -> Self:
+        """Creates or reopens the workspace, and locks it."""
+        self.check_ownership()
+        with translate_disk_errors(self.directory):
+            self.directory.mkdir(parents=True, exist_ok=True)
+            with self._lock:
+                write_text(self._owner_file, f"{os.getpid()} on {platform.node()}")
+                self._prepare()
+                self._lock.acquire()  # the lock is re-entrant; this holds it until `__exit__`
+        return self
+
+    def __exit__(self, exception_type: type[BaseException] | None, *_: object) -> None:
+        """Releases the lock. Removes the workspace if the job failed, and no job saved anything."""
+        if exception_type is not None:
+            with suppress(VidstyleError):  # the job's own error is reported, and nothing deleted
+                if not any(list_names(self.directory / name) for name in _WORK_DIRECTORIES):
+                    self.remove()
+        self._lock.release()
+
+    def check_ownership(self) -> None:
+        """Checks that the workspace is missing, or else is vidstyle's and free of links.
+
+        Links above the workspace are allowed. The check changes no file.
+
+        Raises:
+            UsageError: using the workspace could change files that are not the job's.
+            WorkspaceError: the workspace cannot be read.
+        """
+        advice = "move it away, or put the temporary files elsewhere with --workspace"
+        with translate_disk_errors(self.directory, "read"), suppress(FileNotFoundError):
+            for path, is_regular in walk_tree(self.directory):
+                if not is_regular:
+                    raise UsageError(f"{path} is a link or a special file; {advice}")
+            if self.directory.exists() and not self._is_own_directory():
+                raise UsageError(f"{self.directory} is not a workspace of vidstyle; {advice}")
+
+    def _is_own_directory(self) -> bool:
+        """Returns whether vidstyle has claimed the directory, or the directory holds no data."""
+        if not self.directory.is_dir():
+            return False
+        # Only a file system without locks has a process number in `lock`.
+        is_lock_empty = not (self._lock_file.exists() and self._lock_file.stat().st_size)
+        if not is_lock_empty and self._lock_file.stat().st_nlink > 1:
+            return False  # locking can empty the file, also under its other name
+        paths = self.directory.iterdir()
+        if all(re.fullmatch(_UNCLAIMED_PATTERN, path.name) and not path.is_dir() for path in paths):
+            return is_lock_empty or read_file(self._lock_file)[:1].isdigit()
+        has_owner = re.fullmatch(_OWNER_PATTERN, read_file(self._owner_file)) is not None
+        return has_owner or VERSION_KEY.encode() in read_file(self._manifest_file)
+
+    def list_paths(self) -> list[Path]:
+        """Returns the existing files and directories of the workspace, which no job may read."""
+        with suppress(OSError):  # `check_ownership` reports the error, for this job alone
+            return [path for path, is_regular in walk_tree(self.directory) if is_regular]
+        return []
+
+    def _prepare(self) -> None:
+        """Gives the locked workspace a manifest of the current format.
+
+        Raises:
+            UsageError: a later version of vidstyle has written the workspace.
+        """
+        saved = read_manifest(self._manifest_file)
+        if saved.get("format") == FORMAT:
+            return
+        if "format" in saved:
+            raise UsageError(
+                f"{self.directory}: has the format of vidstyle {saved.get(VERSION_KEY)}; "
+                "upgrade to that version, or use --fresh to delete the frames"
+            )
+        if saved:
+            write_text(self.directory / FORMAT_1_MANIFEST, json.dumps(saved))
+        else:  # remains of an interrupted deletion
+            delete_own_paths(self.directory, self._is_content)
+        self.write_layout(Layout())
+
+    def read_layout(self) -> Layout:
+        """Returns the layout of the latest job, or an empty one if that is missing or invalid."""
+        with suppress(ValidationError):
+            return Layout.model_validate(read_manifest(self._manifest_file).get("layout"))
+        return Layout()
+
+    def has_used_dinov2(self) -> bool:
+        """Returns whether the latest job has found people with DINOv2. Needs no lock."""
+        self.check_ownership()
+        fingerprints = [shot.fingerprint for shot in self.read_layout().shots]
+        fingerprints.append(read_manifest(self._manifest_file))  # the only one of format 1
+        return any(values.get(DETECTOR_NAME) == "dinov2" for values in fingerprints)
+
+    def write_layout(self, layout: Layout) -> None:
+        """Saves a job's layout, for the job's workers and for the next job."""
+        manifest = {"format": FORMAT, VERSION_KEY: __version__, "layout": layout.model_dump()}
+        with translate_disk_errors(self.directory):
+            write_text(self._manifest_file, json.dumps(manifest))
+
+    def check_windows_limit(self) -> None:
+        """Raises UsageError if a path in the workspace would be too long for Windows."""
+        longest = str(self.directory / _LONGEST_PATH)
+        if len(longest) > _MAX_WINDOWS_PATH_CHARACTERS and not longest.startswith("\\\\?\\"):
+            raise UsageError(
+                f"{self.directory}: the path is too long for Windows; "
+                "choose a shorter output, or a short directory with --workspace"
+            )
+
+    def list_work(self) -> set[str]:
+        """Returns the keys and the chunk names of all frames, chunks and masks."""
+        names = (name for part in _WORK_DIRECTORIES for name in list_names(self.directory / part))
+        return {match[0] for match in map(_NAME_START.match, names) if match}
+
+    def clean_up(self, layout: Layout) -> bool:
+        """Deletes what the locked workspace no longer needs once the job of a layout has succeeded.
+
+        Returns:
+            Whether the workspace stays.
+        """
+        if layout.is_trial or (self.directory / FORMAT_1_MANIFEST).exists():
+            return True
+        names = layout.converted | (layout.list_names() if layout.is_kept else set())
+        if not names:
+            self.remove()
+            return False
+
+        def is_outdated(path: Path) -> bool:
+            start = _NAME_START.match(path.relative_to(self.directory).parts[:2][-1])
+            is_current = path == self._manifest_file or (start and start[0] in names)
+            return self._is_content(path) and not is_current
+
+        self.check_ownership()  # hours may have passed since the last check
+        delete_own_paths(self.directory, is_outdated, delete_spent_file)
+        return True
+
+    def _is_content(self, path: Path) -> bool:
+        """Returns whether a path is neither the lock nor the file that names its owner."""
+        return path not in (self._lock_file, self._owner_file)
+
+    def clear(self) -> None:
+        """Deletes the workspace of an earlier run. Raises WorkspaceError if it is locked."""
+        self.check_ownership()
+        if self.directory.exists():
+            with translate_disk_errors(self.directory):
+                self._lock.acquire()
+                self.remove()
+
+    def remove(self) -> None:
+        """Deletes the locked workspace, except for files that a user has put there."""
+        self.check_ownership()  # hours may have passed since the last check
+        # The manifest goes first, so that the remains of an interrupted deletion are not reused.
+        delete_spent_file(self._manifest_file)
+        # The file `owner` goes last, so that such remains are still recognised as a workspace.
+        delete_own_paths(self.directory, self._is_content, delete_spent_file)
+        is_empty = {path.name.removeprefix("._") for path in self.directory.glob("*")} <= {
+            "lock",
+            "owner",
+        }
+        self._lock.release()  # Windows cannot delete a locked file
+        if is_empty:
+            shutil.rmtree(self.directory, ignore_errors=True)

@@ -1,0 +1,207 @@
+"""The saved frames, checkpoints and splits of a job's shots, addressed by the job's frame indices.
+
+A frame is *finished* if the frame is saved, or is in an encoded chunk. No other record of progress
+exists, so deleting a damaged file makes the job recompute the file. A file counts as damaged only
+if its bytes were read and are wrong. A failed read stops the job.
+"""
+
+import json
+import re
+from bisect import bisect_right
+from collections.abc import Mapping
+from io import BytesIO
+from pathlib import Path
+from typing import Any
+
+import cv2
+import numpy as np
+from PIL.PngImagePlugin import PngImageFile
+
+from vidstyle.errors import MediaError, WorkspaceError
+from vidstyle.media.images.files import atomic_write, write_with_opencv
+from vidstyle.paths import delete_spent_file
+from vidstyle.pipeline.workspace.directory import Workspace
+from vidstyle.pipeline.workspace.disk import (
+    list_names,
+    read_arrays,
+    read_file,
+    translate_disk_errors,
+    write_arrays,
+    write_text,
+)
+from vidstyle.pipeline.workspace.layout import Layout, StoredShot
+from vidstyle.types import ImageArray
+
+_NAME = re.compile(r"([0-9a-f]{16})-([0-9]{7})\.(png|npz)")
+"""Matches the name of a frame or a checkpoint: the shot's key, and the position in the shot."""
+_PNG_OPTIONS = cv2.IMWRITE_PNG_COMPRESSION, 0, cv2.IMWRITE_PNG_FILTER, cv2.IMWRITE_PNG_FILTER_NONE
+"""OpenCV's options for an uncompressed PNG. Compressing a stylized frame saves about a quarter of
+the space, and takes ten times as long."""
+
+
+class UnreadableFrameError(MediaError):
+    """A saved frame is damaged, or another worker has encoded and deleted the frame."""
+
+
+class FrameStore:
+    """Reads and writes the files of a job's frames in a workspace. Several processes may do so.
+
+    Args:
+        directory: the path of the workspace.
+        layout: the job's shots and chunks. By default, those that the workspace has recorded.
+
+    Attributes:
+        chunks: the frame indices of each chunk → the name of the chunk's files, in order.
+    """
+
+    def __init__(self, directory: Path, layout: Layout | None = None) -> None:
+        self.directory = directory
+        self.workspace = Workspace(directory)
+        self.layout = layout = layout or self.workspace.read_layout()
+        self.chunks = {range(first, stop): name for first, stop, name in layout.chunks}
+        self._chunk_ranges = [*self.chunks]
+        self._shots = {shot.key: shot for shot in layout.shots}
+
+    def shot_of(self, index: int) -> StoredShot:
+        """Returns the shot that contains the frame with this index."""
+        shots = self.layout.shots
+        return shots[bisect_right(shots, index, key=lambda shot: shot.first) - 1]
+
+    def chunk_of(self, index: int) -> range:
+        """Returns the chunk that contains the frame with this index."""
+        chunks = self._chunk_ranges
+        return chunks[bisect_right(chunks, index, key=lambda chunk: chunk.start) - 1]
+
+    def _name_file(self, subdirectory: str, index: int, suffix: str) -> Path:
+        shot = self.shot_of(index)
+        return self.directory / subdirectory / f"{shot.key}-{index - shot.first:07}{suffix}"
+
+    def _list_indices(self, subdirectory: str) -> set[int]:
+        """Returns the frame indices that have a file in a subdirectory."""
+        matches = filter(None, map(_NAME.fullmatch, list_names(self.directory / subdirectory)))
+        files = ((self._shots.get(match[1]), int(match[2])) for match in matches)
+        return {shot.first + position for shot, position in files if shot and position < shot.count}
+
+    # Frames and chunks ------------------------------------------------------------------------
+
+    def frame_file(self, index: int) -> Path:
+        """Returns the path under which the stylized frame with this index is saved."""
+        return self._name_file("frames", index, ".png")
+
+    def record_file(self, chunk: range) -> Path:
+        """Returns the path of a chunk's JSON record, which exists once the chunk is encoded."""
+        return self.workspace.chunk_directory / f"{self.chunks[chunk]}.json"
+
+    def saved_frames(self) -> set[int]:
+        """Returns the indices of the frames that exist as files."""
+        return self._list_indices("frames")
+
+    def encoded_chunks(self) -> list[range]:
+        """Returns the frame indices of each encoded chunk, in ascending order."""
+        names = set(list_names(self.workspace.chunk_directory))
+        return [chunk for chunk, name in self.chunks.items() if f"{name}.json" in names]
+
+    def finished_frames(self) -> set[int]:
+        """Returns the indices of the frames that are saved or encoded."""
+        # List the frames first: a frame is deleted only after its chunk has been recorded.
+        return self.saved_frames().union(*self.encoded_chunks())
+
+    def save_frame(self, index: int, image: ImageArray) -> None:
+        """Saves a stylized frame, (H, W, 3), as an uncompressed PNG."""
+        path = self.frame_file(index)
+        with translate_disk_errors(path):
+            _write_png(path, image)
+
+    def read_frame(self, index: int) -> ImageArray:
+        """Reads a saved frame, (H, W, 3).
+
+        Raises:
+            UnreadableFrameError: the frame's file is missing or damaged.
+            WorkspaceError: the file cannot be read.
+        """
+        file = self.frame_file(index)
+        data = read_file(file)
+        try:
+            PngImageFile(BytesIO(data)).verify()  # OpenCV would print its errors
+        except OSError, SyntaxError, ValueError, IndexError:
+            raise UnreadableFrameError(f"{file} is missing or damaged") from None
+        pixels = np.frombuffer(data, np.uint8)
+        return np.asarray(cv2.imdecode(pixels, cv2.IMREAD_COLOR_RGB | cv2.IMREAD_ANYDEPTH))
+
+    def delete_frame(self, index: int) -> None:
+        """Deletes a frame that this job no longer needs, unless the frame is another job's."""
+        if index not in self.layout.protected:
+            delete_spent_file(self.frame_file(index))
+
+    # Checkpoints ------------------------------------------------------------------------------
+
+    def checkpoint_file(self, index: int) -> Path:
+        """Returns the path of the checkpoint after the keyframe with this index."""
+        return self._name_file("checkpoints", index, ".npz")
+
+    def find_checkpoints(self, frames: range) -> list[int]:
+        """Returns the frame indices in `frames` that have a checkpoint, in ascending order."""
+        return sorted(index for index in self._list_indices("checkpoints") if index in frames)
+
+    def load_checkpoint(self, frames: range) -> tuple[int, dict[str, Any]]:
+        """Loads the last intact checkpoint among `frames`, and deletes damaged ones after it.
+
+        Returns:
+            The index of the first frame after the checkpoint, and the checkpoint's arrays. Without
+            a checkpoint, the start of `frames` and an empty dict.
+        """
+        for index in reversed(self.find_checkpoints(frames)):
+            file = self.checkpoint_file(index)
+            if arrays := read_arrays(file, "resuming from an earlier frame"):
+                return index + 1, arrays
+        return frames.start, {}
+
+    def save_checkpoint(self, index: int, arrays: Mapping[str, Any], segment_start: int) -> None:
+        """Saves a keyframe's checkpoint. The keyframe and all earlier frames must be saved first.
+
+        The checkpoint replaces the segment's earlier checkpoints in the same chunk. Each chunk thus
+        keeps its last checkpoint, from which a damaged frame of the next chunk is recomputed.
+        """
+        write_arrays(self.checkpoint_file(index), arrays)
+        first = max(segment_start, self.chunk_of(index).start)
+        for earlier in self.find_checkpoints(range(first, index)):
+            self.delete_checkpoint(earlier)
+
+    def delete_checkpoint(self, index: int) -> None:
+        """Deletes a checkpoint that this job no longer needs, unless it is another job's."""
+        if index not in self.layout.protected:
+            with translate_disk_errors(self.directory):
+                delete_spent_file(self.checkpoint_file(index))
+
+    # Segments ---------------------------------------------------------------------------------
+
+    def load_split(self, shot_start: int) -> list[int]:
+        """Returns the frame indices at which a shot is split into segments, if there are any.
+
+        Raises:
+            WorkspaceError: the file with the split is damaged.
+        """
+        file = self._split_file(shot_start)
+        try:
+            positions = json.loads(read_file(file)) if file.exists() else []
+            return [shot_start + int(position) for position in positions]
+        except ValueError, TypeError, OverflowError:
+            raise WorkspaceError(f"{file} is damaged; delete the file and run again") from None
+
+    def has_split(self, shot_start: int) -> bool:
+        """Returns whether `save_split` has been called for a shot, even with no frame indices."""
+        return self._split_file(shot_start).exists()
+
+    def save_split(self, shot_start: int, starts: list[int]) -> None:
+        """Records the frame indices at which a shot is split into segments, for `load_split`."""
+        with translate_disk_errors(self.directory):
+            positions = [start - shot_start for start in starts]
+            write_text(self._split_file(shot_start), json.dumps(positions))
+
+    def _split_file(self, shot_start: int) -> Path:
+        return self.directory / "splits" / f"{self.shot_of(shot_start).key}.json"
+
+
+def _write_png(path: Path, image: ImageArray) -> None:
+    with atomic_write(path) as temporary:
+        write_with_opencv(temporary, image, *_PNG_OPTIONS)
