@@ -1,7 +1,5 @@
 """Shared fixtures and environment variables."""
 
-from __future__ import annotations
-
 import gc
 import logging
 import os

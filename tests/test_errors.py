@@ -8,13 +8,7 @@ import pytest
 import torch
 
 import vidstyle
-from tests.pipeline.helpers import (
-    FAST_KEYWORDS,
-    FRAMES,
-    Recorder,
-    make_style,
-    make_video,
-)
+from tests.pipeline.helpers import FAST_KEYWORDS, FRAMES, Recorder, make_style, make_video
 from tests.scenes import procedural_image
 from vidstyle import Stylizer, stylize
 from vidstyle.cli import main

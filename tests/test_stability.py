@@ -137,7 +137,7 @@ def test_paths_in_a_settings_file_are_relative_to_the_file(files):
 
 def test_settings_file_with_sections_is_refused(files):
     Path("old.toml").write_text("[style]\nscale = 2")
-    with pytest.raises(vidstyle.UsageError, match=r"old\.toml: \[style\]: .* style_scale = 2"):
+    with pytest.raises(vidstyle.UsageError, match=r"old\.toml: unknown setting style"):
         Settings.load("old.toml")
 
 

@@ -9,8 +9,6 @@ Example:
 To read the code, start with `docs/architecture.md`, which lists the packages.
 """
 
-from __future__ import annotations
-
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 

@@ -1,6 +1,6 @@
 """The progress of a job as a bar and a line of text, and log messages in the terminal."""
 
-from __future__ import annotations
+from __future__ import annotations  # `inspect.signature` would evaluate them
 
 import logging
 import math

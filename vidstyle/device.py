@@ -115,8 +115,7 @@ def has_native_bfloat16(device: torch.device) -> bool:
     """
     # The variable `ATEN_CPU_CAPABILITY` can turn AVX-512 off.
     uses_avx512 = device.type == "cpu" and torch.backends.cpu.get_cpu_capability() == "AVX512"
-    # Any release of torch may drop this private function. The fallback, `bool()`, is False.
-    return uses_avx512 and getattr(torch.cpu, "_is_avx512_bf16_supported", bool)()
+    return uses_avx512 and bool(torch.cpu.get_capabilities().get("avx512_bf16"))
 
 
 @contextmanager

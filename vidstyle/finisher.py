@@ -14,10 +14,15 @@ from vidstyle.color.linear import transfer_luminance
 from vidstyle.concurrency import parallel_map
 from vidstyle.config.settings import Settings
 from vidstyle.media.decoding.source import RenderFormat
-from vidstyle.ops.blending import add_difference, blend_poisson, mix_integers, transfer_brightness
+from vidstyle.ops.blending import (
+    add_difference,
+    blend_poisson,
+    mix_integers,
+    reveal_mask,
+    transfer_brightness,
+)
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.resize import enlarge, resize, size_of
-from vidstyle.ops.reveal import reveal_mask
 from vidstyle.shots.style_schedule import StyleSchedule
 from vidstyle.types import Frame, ImageArray
 

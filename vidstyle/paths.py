@@ -1,4 +1,4 @@
-"""Converts path arguments, and lists, identifies, hashes, flushes and deletes files."""
+"""Converts path arguments, and lists, identifies, hashes, writes and deletes files."""
 
 import hashlib
 import os
@@ -6,14 +6,14 @@ import shutil
 import stat
 import time
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeGuard
+from typing import Any, TypeIs
 
-from vidstyle.errors import UsageError
+from vidstyle.errors import MediaError, UsageError
 
-PathLike = str | os.PathLike[str]
+type PathLike = str | os.PathLike[str]
 """A file system path, as a string or as an object such as `pathlib.Path`."""
 
 _RETRY_DELAYS_SECONDS = 0.05, 0.1, 0.25, 0.5, 1
@@ -22,7 +22,7 @@ _NAME_SURROGATE_BIT = 0x20000000
 """The bit of a reparse tag by which Windows marks any kind of link, including a junction."""
 
 
-def is_path(value: object) -> TypeGuard[PathLike]:
+def is_path(value: object) -> TypeIs[PathLike]:
     """Returns whether a value is a single path."""
     return isinstance(value, str | os.PathLike)
 
@@ -176,3 +176,41 @@ def flush_to_disk(path: Path) -> None:
             os.fsync(descriptor)
         finally:
             os.close(descriptor)
+
+
+def shorten_name(name: str) -> str:
+    """Shortens a file name of over 200 bytes to 40 characters and a hash. Other names are kept.
+
+    The result leaves room for a suffix, since most file systems allow 255 bytes.
+    """
+    encoded = os.fsencode(name)
+    if len(encoded) <= 200:
+        return name
+    return f"{name[:40]}-{hashlib.sha256(encoded).hexdigest()[:16]}"
+
+
+def name_temporary_file(path: Path) -> Path:
+    """Returns the hidden file, beside `path`, that `atomic_write` deletes, fills and renames."""
+    return path.parent / f".{shorten_name(path.stem)}.part{path.suffix}"
+
+
+@contextmanager
+def atomic_write(path: Path, *errors: type[Exception]) -> Iterator[Path]:
+    """Yields a temporary path that atomically replaces `path` if the block succeeds.
+
+    Missing parent directories are created. A link at either path is replaced, not followed.
+
+    Raises:
+        MediaError: the file cannot be written, or the block raises one of `errors`.
+    """
+    temporary, errors = name_temporary_file(path), (OSError, *errors)
+    try:
+        path.parent.mkdir(parents=True, exist_ok=True)
+        delete_file(temporary)
+        yield temporary
+        retry_while_open(temporary.replace, path)
+    except errors as error:
+        reason = getattr(error, "strerror", None) or error
+        raise MediaError(f"cannot write to {path}: {reason}") from error
+    finally:
+        delete_spent_file(temporary)

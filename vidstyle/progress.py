@@ -5,7 +5,7 @@ method as a `StepCallback`. On its way up, each layer adds to a `Step` what the 
 share of the work, the frame's index, and the output's size.
 """
 
-from __future__ import annotations
+from __future__ import annotations  # `inspect.signature` would evaluate them
 
 import logging
 import time
@@ -41,7 +41,7 @@ class Step:
     """The weighted value of each loss term before the step, by name."""
 
 
-StepCallback = Callable[[Step], object]
+type StepCallback = Callable[[Step], object]
 """Callback that receives a `Step` after every optimiser step. The return value is ignored."""
 
 

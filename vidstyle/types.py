@@ -12,47 +12,47 @@ import cv2
 import numpy as np
 import numpy.typing as npt
 
-MediaKind = Literal["video", "image", "frames"]
+type MediaKind = Literal["video", "image", "frames"]
 """Kind of a media path: a video file, a single image, or an image sequence (`frames`)."""
 
-Size = tuple[int, int]
+type Size = tuple[int, int]
 """Size of an image, (height, width) in pixels."""
 
-PeopleDetector = Literal["dinov2", "hue", "none"]
+type PeopleDetector = Literal["dinov2", "hue", "none"]
 """The method that finds people: a model, the hue of skin if the model is missing, or none."""
-NetworkWidth = Literal["full", "half", "quarter"]
+type NetworkWidth = Literal["full", "half", "quarter"]
 """The share of VGG's channels that a network has; see `networks.prune`."""
-BitDepth = Literal[8, 16]
+type BitDepth = Literal[8, 16]
 """Bits per channel of an image array. Video with 10 or 12 bits is held in 16."""
 
-Region = tuple[slice, slice]
+type Region = tuple[slice, slice]
 """Rectangle in an image, as (row slice, column slice)."""
 
 WHOLE_IMAGE: Region = slice(0, sys.maxsize), slice(0, sys.maxsize)
 """The region that covers an image of any size."""
 
-AnyArray = npt.NDArray[Any]
+type AnyArray = npt.NDArray[Any]
 """Array of any data type, shape and range."""
 
-ImageUint8 = npt.NDArray[np.uint8]
+type ImageUint8 = npt.NDArray[np.uint8]
 """RGB image, (H, W, 3), with 8 bits per channel."""
 
-ImageUint16 = npt.NDArray[np.uint16]
+type ImageUint16 = npt.NDArray[np.uint16]
 """RGB image, (H, W, 3), with 16 bits per channel."""
 
-ImageArray = ImageUint8 | ImageUint16
+type ImageArray = ImageUint8 | ImageUint16
 """RGB image, (H, W, 3), full range, with 8 or 16 bits per channel."""
 
-FloatArray = npt.NDArray[np.float32]
+type FloatArray = npt.NDArray[np.float32]
 """Array of float32, of any shape and range."""
 
-Mask = FloatArray
+type Mask = FloatArray
 """Soft mask or per-pixel weight, (H, W) in [0, 1]."""
 
-BoolMask = npt.NDArray[np.bool_]
+type BoolMask = npt.NDArray[np.bool_]
 """Binary mask, (H, W)."""
 
-Flow = FloatArray
+type Flow = FloatArray
 """Optical flow from the current frame into a reference frame, (H, W, 2) as (dx, dy) in pixels:
 current(x, y) ≈ reference(x + dx, y + dy)."""
 
@@ -189,8 +189,8 @@ class Shot:
     """The shot's frames, which are read lazily and can be iterated only once."""
 
 
-ObjectSelector = Callable[[Frame], BoolMask]
+type ObjectSelector = Callable[[Frame], BoolMask]
 """A function that segments the object to track in a frame, at the tracker's coarse size."""
 
-MaskReader = Callable[[Frame], Mask]
+type MaskReader = Callable[[Frame], Mask]
 """Function that returns the mask of a frame, (H, W) in [0, 1], at the frame's size."""

@@ -27,9 +27,7 @@ def common_inputs() -> list[Any]:
     """Returns the inputs of both nodes. Their IDs are keyword arguments of `stylize`."""
     return [
         io.Image.Input(
-            "style",
-            "style",
-            tooltip="The style image. The images of a batch are blended.",
+            "style", "style", tooltip="The style image. The images of a batch are blended."
         ),
         io.Image.Input(
             "second_style",

@@ -18,6 +18,7 @@ import numpy as np
 import torch
 
 import vidstyle
+from vidstyle.config.recorded import list_recorded
 from vidstyle.config.settings import Settings
 from vidstyle.device import default_torch_state, resolve_device
 from vidstyle.errors import UsageError, VidstyleError, translate_memory_errors
@@ -137,7 +138,7 @@ def stylize(
         keywords |= {"mask": paths, "mask_track": len(masks[0]) == 1}
     preset = keywords.pop("preset")
     settings = Settings.load(preset, **keywords)
-    output = root / _digest((source, styles, settings.frame_values())) / output_name
+    output = root / _digest((source, styles, list_recorded(settings, "frames"))) / output_name
     vidstyle.stylize(
         source,
         styles,

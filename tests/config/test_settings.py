@@ -5,6 +5,7 @@ import tomllib
 import pytest
 
 from vidstyle.config.loading import preset_file, presets
+from vidstyle.config.recorded import list_recorded
 from vidstyle.config.sections import FLAG_TABLE
 from vidstyle.config.settings import Settings
 from vidstyle.config.values import Position, schedule_entries
@@ -54,10 +55,10 @@ def test_schedule_paths_may_contain_commas():
 
 
 def test_frame_values_omit_settings_that_do_not_affect_the_frames():
-    defaults = Settings().frame_values()
+    defaults = list_recorded(Settings(), "frames")
     unrelated = {"strength": 0.5, "crf": 20, "device": "cpu"}
-    assert Settings.load(**unrelated).frame_values() == defaults
-    changed = Settings.load(style_weight=2).frame_values()
+    assert list_recorded(Settings.load(**unrelated), "frames") == defaults
+    changed = list_recorded(Settings.load(style_weight=2), "frames")
     assert changed == {**defaults, "--style-weight": "2.0"}
 
 

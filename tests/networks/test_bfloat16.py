@@ -51,7 +51,7 @@ def test_only_a_cpu_with_the_instructions_has_native_bfloat16(
     device, capability, has_instructions, expected, monkeypatch
 ):
     monkeypatch.setattr(torch.backends.cpu, "get_cpu_capability", lambda: capability)
-    monkeypatch.setattr(torch.cpu, "_is_avx512_bf16_supported", lambda: has_instructions)
+    monkeypatch.setattr(torch.cpu, "get_capabilities", lambda: {"avx512_bf16": has_instructions})
     assert has_native_bfloat16(torch.device(device)) == expected
 
 

@@ -4,12 +4,7 @@ import numpy as np
 import pytest
 import torch
 
-from vidstyle.nst.losses import (
-    STYLE_LOSSES,
-    gram,
-    nearest_neighbors,
-    relative_error,
-)
+from vidstyle.nst.losses import STYLE_LOSSES, gram, nearest_neighbors, relative_error
 
 
 def random_activations(channels=6, height=9, width=11, seed=0):

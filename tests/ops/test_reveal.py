@@ -3,8 +3,8 @@
 import numpy as np
 import pytest
 
+from vidstyle.ops.blending import reveal_mask
 from vidstyle.ops.filters import gaussian_blur
-from vidstyle.ops.reveal import reveal_mask
 
 SIZE = 216, 384
 FOOTAGE = np.full((*SIZE, 3), 128, np.uint8)

@@ -1,7 +1,5 @@
 """Test inputs, fast settings, and a progress recorder that can interrupt a job."""
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 from fractions import Fraction

@@ -57,7 +57,7 @@ KILL_WHILE_SAVING = """
 import os, sys
 from tests.pipeline.helpers import fast_keywords
 from vidstyle import stylize
-from vidstyle.media.images.files import name_temporary_file
+from vidstyle.paths import name_temporary_file
 from vidstyle.pipeline.workspace import frame_store
 
 write = frame_store._write_png

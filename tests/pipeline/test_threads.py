@@ -9,13 +9,7 @@ import torch
 
 from tests.clips import make_clip
 from tests.helpers import STYLE, panning
-from tests.pipeline.helpers import (
-    Interrupted,
-    Recorder,
-    fast_keywords,
-    read_stack,
-    write_png,
-)
+from tests.pipeline.helpers import Interrupted, Recorder, fast_keywords, read_stack, write_png
 from vidstyle import Stylizer, stylize
 from vidstyle.temporal import propagation
 

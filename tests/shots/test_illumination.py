@@ -359,10 +359,7 @@ def test_api_equals_the_command(fps, follow_light, tmp_path):
     gains = np.where(np.isin(range(36), range(14, 17)), 1, 0.5)
     images = [np.uint8(gain * read_footage("clip.mp4")[0]) for gain in gains]
     source = make_clip(tmp_path / "in.avi", images, rate=fps, codec="ffv1", pix_fmt="bgr0")
-    style, settings = (
-        Path(SAMPLES, "style.jpg"),
-        fast_keywords(follow_light=follow_light),
-    )
+    style, settings = (Path(SAMPLES, "style.jpg"), fast_keywords(follow_light=follow_light))
     expected = read_stack(stylize(source, style, f"{tmp_path}/out/", **settings))
     np.testing.assert_array_equal([*Stylizer(style, **settings).video(images, fps=fps)], expected)
 

@@ -176,12 +176,7 @@ def test_mask_video_supports_random_access(
         ((masks_at(schedule, frame(t))[0] > 0.5) == discs[t // 2 * 2]).mean() > 0.99
         for t in range(4)
     ] == [True] * 4
-    job = Job(
-        make_blank_clip(SIZE),
-        (),
-        Path("out"),
-        Settings.load(mask=[str(video)]),
-    )
+    job = Job(make_blank_clip(SIZE), (), Path("out"), Settings.load(mask=[str(video)]))
     check_inputs(job)
     assert "ends 96 frames before the input" in caplog.messages[-1]
     for path in video, tmp_path / "masks":

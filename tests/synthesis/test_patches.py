@@ -70,10 +70,7 @@ def test_preserves_style_patch_distribution():
 def test_flat_style_covers_image_of_any_size(size, patch_size):
     gray = torch.full((1, 3, *size), 0.5)
     style = torch.full((1, 3, 16, 16), 0.5)
-    assert torch.allclose(
-        match(gray, style, UNIFORM_WEIGHTS, patch_size),
-        gray,
-    )
+    assert torch.allclose(match(gray, style, UNIFORM_WEIGHTS, patch_size), gray)
 
 
 @pytest.mark.slow

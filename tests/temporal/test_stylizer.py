@@ -289,9 +289,7 @@ def test_paintings_propagate_in_both_directions() -> None:
         assert (np.abs(inside.astype(int) - RED).max(axis=2) < 60).mean() > 0.9
     resumed = list(
         engine.stylize_shot(
-            frames[5:],
-            bounds=SegmentBounds(checkpoint=results[4].checkpoint),
-            paintings=paintings,
+            frames[5:], bounds=SegmentBounds(checkpoint=results[4].checkpoint), paintings=paintings
         )
     )
     np.testing.assert_array_equal(stack_images(resumed), stack_images(results)[5:])

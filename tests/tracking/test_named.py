@@ -161,10 +161,7 @@ def test_killed_job_resumes_with_the_same_masks(
     whole, killed = (Job(video, (), tmp_path / name, settings) for name in ("a.mp4", "b.mp4"))
     track_only(whole)
     search_count = len(searches)
-    with (
-        patch.object(MaskDirectory, "write", write_and_kill),
-        pytest.raises(KeyboardInterrupt),
-    ):
+    with patch.object(MaskDirectory, "write", write_and_kill), pytest.raises(KeyboardInterrupt):
         track_only(killed)
     track_only(killed)
     expected, resumed = ([file.read_bytes() for file in list_masks(job)] for job in (whole, killed))

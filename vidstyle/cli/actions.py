@@ -11,15 +11,8 @@ from itertools import product
 from pathlib import Path
 
 from vidstyle.cli.arguments import Parser, list_presets, settings_of
-from vidstyle.config.flags import (
-    flag_values,
-    format_path,
-    quote_words,
-)
-from vidstyle.console import (
-    format_duration,
-    log_to_terminal,
-)
+from vidstyle.config.flags import flag_values, format_path, quote_words
+from vidstyle.console import format_duration, log_to_terminal
 from vidstyle.errors import UsageError, translate_memory_errors
 from vidstyle.paths import advise_directory, identify_file, to_path, to_paths
 from vidstyle.progress import Progress

@@ -4,6 +4,7 @@ import argparse
 import difflib
 import os
 import platform
+import re
 from collections.abc import Sequence
 from functools import partial
 from importlib.metadata import version
@@ -11,18 +12,11 @@ from typing import NoReturn
 
 from vidstyle._version import __version__
 from vidstyle.config.fields import to_flag
-from vidstyle.config.flags import (
-    add_setting_flags,
-    expand_bare_flags,
-    flag_values,
-    list_flags,
-)
+from vidstyle.config.flags import add_setting_flags, expand_bare_flags, flag_values, list_flags
 from vidstyle.config.loading import presets
 from vidstyle.config.sections import FLAG_TABLE, SourceSettings
 from vidstyle.config.settings import Settings
-from vidstyle.console import (
-    escape_controls,
-)
+from vidstyle.console import escape_controls
 from vidstyle.errors import UsageError
 
 _DESCRIPTION = """\
@@ -109,24 +103,14 @@ def build_parser(full_help: bool = False) -> argparse.ArgumentParser:
     format_help = "format of the videos of a batch: mp4, mov, mkv, webm, gif, webp or apng"
     add("--format", metavar="EXT", help=format_help if full_help else argparse.SUPPRESS)
     add_list = partial(add, action="append", default=[])
-    add_list(
-        "--preset",
-        metavar="NAME",
-        help=f"repeatable: {', '.join(presets())}",
-    )
+    add_list("--preset", metavar="NAME", help=f"repeatable: {', '.join(presets())}")
     add_list("--config", metavar="FILE", help="TOML settings file, in the format of a preset")
     add_setting_flags(parser, None if full_help else _SHORT_HELP_FLAGS)
     add_boolean("--fresh", help="discard the frames of an earlier run instead of reusing them")
     add_boolean(
-        "--keep-workspace",
-        help="keep the frames until --fresh, to revise single shots later",
+        "--keep-workspace", help="keep the frames until --fresh, to revise single shots later"
     )
-    add(
-        "--workers",
-        metavar="N",
-        type=int,
-        help="stylize N video segments in parallel",
-    )
+    add("--workers", metavar="N", type=int, help="stylize N video segments in parallel")
     add_boolean("-q", "--quiet", help="print only errors, and a warning if faces cannot be found")
     add_boolean(
         "-v", "--verbose", help="log the device, the model, the shots and the time of each stage"
@@ -169,7 +153,8 @@ def parse(argv: Sequence[str]) -> argparse.Namespace:
         flag = unknown[0].partition("=")[0]
         if flag in ("-i", "--input", "--content", "-s", "--style"):
             raise UsageError(f"{flag}: input and style need no flag; use {parser.usage}")
-        flags = {_sort_words(known): known for known in parser._option_string_actions}
+        known = re.findall(r"(?<![\w-])--?[a-z][\w-]*", build_parser(full_help=True).format_help())
+        flags = {_sort_words(name): name for name in known}
         closest = flags[difflib.get_close_matches(_sort_words(flag), flags, cutoff=0)[0]]
         raise UsageError(f"unknown flag {flag}; did you mean {closest}? See --help-all")
     _check_files_not_taken(arguments)

@@ -12,12 +12,7 @@ from contextlib import closing
 from vidstyle.cli.actions import dispatch, run_studio
 from vidstyle.cli.arguments import build_parser, parse, split_at_dashes
 from vidstyle.cli.signals import interrupt_on_signals, recover_interrupt
-from vidstyle.console import (
-    ProgressBar,
-    escape_controls,
-    log_to_terminal,
-    print_message,
-)
+from vidstyle.console import ProgressBar, escape_controls, log_to_terminal, print_message
 from vidstyle.errors import VidstyleError
 from vidstyle.progress import Progress
 from vidstyle.runtime import configure_allocators

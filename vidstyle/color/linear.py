@@ -7,9 +7,9 @@ import torch
 from vidstyle.ops.convert import Movable
 from vidstyle.ops.resize import size_of
 
-AffineColorMap = tuple[torch.Tensor, torch.Tensor]
+type AffineColorMap = tuple[torch.Tensor, torch.Tensor]
 """The colour map `matrix @ rgb + offset`, as a matrix, (3, 3), and an offset, (3, 1)."""
-ColorStatistics = tuple[torch.Tensor, torch.Tensor]
+type ColorStatistics = tuple[torch.Tensor, torch.Tensor]
 """The mean, (3, 1), and the covariance, (3, 3), of colours, as float64 on the CPU."""
 
 _BT601_LUMA_WEIGHTS = (0.299, 0.587, 0.114)

@@ -2,13 +2,9 @@
 
 from typing import Any, Literal, NamedTuple
 
-from pydantic import (
-    BaseModel,
-    ConfigDict,
-    Field,
-)
+from pydantic import BaseModel, ConfigDict, Field
 
-Need = Literal[
+type Need = Literal[
     "files",
     "full run",
     "video input",
@@ -29,6 +25,9 @@ Need = Literal[
 A job that lacks one of the others only warns. Either the input or the output can be the *video*.
 """
 
+type Stage = Literal["frames", "finishing", "encoding", "nothing"]
+"""What a change of a setting makes a job do again: stylize, composite, encode, or nothing."""
+
 
 class FlagInfo(NamedTuple):
     """The metadata of one setting, from which its flag, its checks and its documentation follow."""
@@ -47,8 +46,8 @@ class FlagInfo(NamedTuple):
     """Whether the setting is kept until the next major release."""
     needs: tuple[Need, ...] = ()
     """Conditions under which the setting acts. `warn_about_ignored` says how to meet them."""
-    affects_frames: bool = True
-    """Whether the setting acts before the finisher, so that a change means stylizing again."""
+    affects: Stage = "frames"
+    """The first stage whose result depends on the setting; see `config.recorded`."""
     is_look: bool = True
     """Whether single shots can have another value. Otherwise, the setting is the whole file's."""
     has_flag: bool = True

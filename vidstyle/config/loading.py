@@ -13,7 +13,7 @@ from vidstyle.errors import UsageError
 from vidstyle.limits import MAX_NESTING, MAX_SETTINGS_BYTES
 from vidstyle.paths import PathLike, expand_path, to_path
 
-Presets = PathLike | Sequence[PathLike] | None
+type Presets = PathLike | Sequence[PathLike] | None
 """The name of a preset or the path of a settings file, or a list of those to apply in order."""
 
 _PRESET_DIRECTORY = Path(__file__).parents[1] / "configs"

@@ -7,9 +7,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
-from pydantic import (
-    ValidationError,
-)
+from pydantic import ValidationError
 
 from vidstyle.config.fields import FlagInfo, to_flag
 from vidstyle.config.loading import describe_error, is_built_in, preset_file, preset_values, presets
@@ -55,10 +53,6 @@ def parse_values(keywords: Mapping[str, Any], directory: Path | None = None) -> 
         if keyword == "shots":
             values[keyword] = _parse_shots(value, directory)
             continue
-        if directory and isinstance(value, dict):
-            raise UsageError(
-                f"[{keyword}]: keys have no sections; write them as in style_scale = 2"
-            )
         check_keyword(keyword)
         _check_no_boolean(FLAG_TABLE[keyword], value, keyword if directory else to_flag(keyword))
         if FLAG_TABLE[keyword].is_list and is_path(value):

@@ -2,7 +2,8 @@
 
 from typing import Any
 
-from vidstyle.config.sections import Schema
+from vidstyle.config.fields import Stage
+from vidstyle.config.sections import FLAG_TABLE, Schema
 
 OMITTED_VALUES: dict[str, Any] = {
     "style_weight": 1.0,
@@ -72,6 +73,12 @@ OMITTED_VALUES: dict[str, Any] = {
 when a default is tuned. A new setting gets the value with which earlier versions have worked."""
 
 
-def is_recorded(settings: Schema, keyword: str) -> bool:
-    """Returns whether a setting has a value that a record must name."""
-    return bool(getattr(settings, keyword) != OMITTED_VALUES[keyword])
+def list_recorded(settings: Schema, *stages: Stage) -> dict[str, str]:
+    """Returns flag → value for the settings that affect these stages, and that records name."""
+    return {
+        info.flag: str(value)
+        for keyword, info in FLAG_TABLE.items()
+        if info.affects in stages
+        and (value := getattr(settings, keyword)) != OMITTED_VALUES[keyword]
+        and (settings.mask_count or "mask" not in info.needs)
+    }

@@ -9,12 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Annotated, Literal
 
-from pydantic import (
-    AfterValidator,
-    Field,
-    InstanceOf,
-    PlainValidator,
-)
+from pydantic import AfterValidator, Field, InstanceOf, PlainValidator
 
 from vidstyle.config.fields import FlagInfo, Section, setting, to_flag
 from vidstyle.config.values import (
@@ -51,8 +46,7 @@ class StyleSettings(Section):
     """The style images and the style loss."""
 
     style_weight: Weight = setting(
-        1.0,
-        "strength of the style, typically 0 (the input) to 10 (abstract)",
+        1.0, "strength of the style, typically 0 (the input) to 10 (abstract)"
     )
     style_loss: Literal["nearest", "gram", "gatys", "histogram"] = setting(
         "nearest",
@@ -68,10 +62,7 @@ class StyleSettings(Section):
         is_stable=False,
     )
     style_scale: float = setting(
-        1.0,
-        "stroke size, as a factor from 0.25 to 4: 2 doubles the size",
-        ge=0.25,
-        le=4,
+        1.0, "stroke size, as a factor from 0.25 to 4: 2 doubles the size", ge=0.25, le=4
     )
     motifs: bool = setting(
         False,
@@ -81,8 +72,7 @@ class StyleSettings(Section):
         needs=("patch replacement",),
     )
     style_blend: tuple[Weight, ...] | None = setting(
-        None,
-        "weights for blending several styles, one per STYLE (default: equal)",
+        None, "weights for blending several styles, one per STYLE (default: equal)"
     )
     style_schedule: Annotated[str, AfterValidator(check_schedule)] | None = setting(
         None,
@@ -108,8 +98,7 @@ class StyleSettings(Section):
         is_look=False,
     )
     recolor_style: bool = setting(
-        False,
-        "transfer the input's colours to the style image before stylization",
+        False, "transfer the input's colours to the style image before stylization"
     )
 
     @property
@@ -127,8 +116,7 @@ class ContentSettings(Section):
     """The content loss."""
 
     content_weight: Weight = setting(
-        1.0,
-        "likeness to the input, typically 0 to 2: below 1, faces dissolve",
+        1.0, "likeness to the input, typically 0 to 2: below 1, faces dissolve"
     )
     preserve_faces: Amount = setting(
         1.0,
@@ -148,8 +136,7 @@ class MethodSettings(Section):
     """Additions to the published methods. The presets `gatys` and `ruder` turn all of them off."""
 
     color_transfer: bool = setting(
-        True,
-        "give the content image the style's colours and contrast before optimisation",
+        True, "give the content image the style's colours and contrast before optimisation"
     )
     saliency: bool = setting(
         True,
@@ -173,9 +160,7 @@ class MethodSettings(Section):
         is_stable=False,
     )
     coarse_to_fine: bool = setting(
-        True,
-        "optimise on an image pyramid, for larger strokes",
-        is_stable=False,
+        True, "optimise on an image pyramid, for larger strokes", is_stable=False
     )
     refine: bool = setting(
         True,
@@ -183,10 +168,7 @@ class MethodSettings(Section):
         "shallow layers; with --no-refine, all layers run at the render size",
         is_stable=False,
     )
-    keep_bars: bool = setting(
-        True,
-        "keep letterbox and pillarbox bars black",
-    )
+    keep_bars: bool = setting(True, "keep letterbox and pillarbox bars black")
     follow_light: bool = setting(
         True,
         "show fades, black frames, lamps and flashes in the result, for which each shot is read "
@@ -234,7 +216,7 @@ class MaskSettings(Section):
         "alpha",
         "how the stylized region is composited over the input: alpha, or poisson (matches the "
         "input's lighting and colours along the mask's outline; not between two styles)",
-        affects_frames=False,
+        affects="finishing",
         needs=("mask", "visible input"),
     )
     mask_track: bool = setting(
@@ -332,9 +314,7 @@ class OptimizeSettings(Section):
     """The optimiser, its initialisation and regularisation."""
 
     optimizer: Literal["lbfgs", "adam"] = setting(
-        "lbfgs",
-        "optimisation algorithm: lbfgs or adam",
-        is_stable=False,
+        "lbfgs", "optimisation algorithm: lbfgs or adam", is_stable=False
     )
     iterations: int = setting(
         10,
@@ -421,14 +401,14 @@ class ColorSettings(Section):
         0.0,
         "how much of the input's colours to keep, from 0 to 1; 1, or the flag without a number, "
         "takes only the luminance from the stylized frame",
-        affects_frames=False,
+        affects="finishing",
         has_bare_flag=True,
     )
     preserve_brightness: Amount = setting(
         0.0,
         "how much of the input's brightness to keep, from 0 to 1; with 1, or the flag without a "
         "number, nights and title cards stay dark",
-        affects_frames=False,
+        affects="finishing",
         has_bare_flag=True,
     )
     preserve_skin: Amount = setting(
@@ -439,9 +419,7 @@ class ColorSettings(Section):
         has_bare_flag=True,
     )
     strength: Amount = setting(
-        1.0,
-        "opacity of the stylized frame over the input, from 0 to 1",
-        affects_frames=False,
+        1.0, "opacity of the stylized frame over the input, from 0 to 1", affects="finishing"
     )
 
 
@@ -452,7 +430,7 @@ class EncodeSettings(Section):
         None,
         "video encoder, such as libx264, libx265, libsvtav1, libvpx-vp9, prores_ks, dnxhd or ffv1 "
         "(default: depends on the output's extension)",
-        affects_frames=False,
+        affects="encoding",
         needs=_ENCODER,
         is_look=False,
     )
@@ -460,7 +438,7 @@ class EncodeSettings(Section):
         None,
         "profile of the video encoder, such as hq or 4444 for ProRes, dnxhr_hqx for dnxhd, or "
         "main10",
-        affects_frames=False,
+        affects="encoding",
         needs=_ENCODER,
         is_look=False,
     )
@@ -468,7 +446,7 @@ class EncodeSettings(Section):
         None,
         "constant rate factor of the video encoder, typically 12 to 30 for H.264; lower means "
         "higher quality (default: depends on the codec)",
-        affects_frames=False,
+        affects="encoding",
         ge=0,
         needs=_ENCODER,
         is_look=False,
@@ -477,7 +455,7 @@ class EncodeSettings(Section):
         None,
         "pixel format of the output video, such as yuv420p or yuv444p10le (default: depends on the "
         "codec)",
-        affects_frames=False,
+        affects="encoding",
         needs=_ENCODER,
         is_look=False,
     )
@@ -532,10 +510,7 @@ class RunSettings(Section):
         "offer vgg19",
     )
     device: str = setting(
-        "auto",
-        "compute device: auto, cpu, cuda, cuda:1, or mps",
-        affects_frames=False,
-        is_look=False,
+        "auto", "compute device: auto, cpu, cuda, cuda:1, or mps", affects="nothing", is_look=False
     )
     seed: int = setting(
         0,
@@ -547,7 +522,7 @@ class RunSettings(Section):
         None,
         "directory, for example on another disk, that holds the job's temporary files until the "
         "output is written (default: the output's directory)",
-        affects_frames=False,
+        affects="nothing",
         needs=("full run", "files"),
         metavar="DIR",
         is_look=False,

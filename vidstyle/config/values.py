@@ -10,18 +10,12 @@ from fractions import Fraction
 from pathlib import Path
 from typing import Annotated, Any, Literal, Self
 
-from pydantic import (
-    AfterValidator,
-    BeforeValidator,
-    Field,
-    PlainValidator,
-    ValidationInfo,
-)
+from pydantic import AfterValidator, BeforeValidator, Field, PlainValidator, ValidationInfo
 
 from vidstyle.config.object_names import parse_class_name
 from vidstyle.paths import expand_path, is_path, resolve_missing_parents
 
-VggLayer = Literal[
+type VggLayer = Literal[
     "relu1_1",
     "relu1_2",
     "relu2_1",
@@ -40,7 +34,7 @@ VggLayer = Literal[
     "relu5_4",
 ]
 """Name of a VGG layer that a loss can use. VGG-16 lacks `relu3_4`, `relu4_4` and `relu5_4`."""
-VGG_LAYERS: tuple[str, ...] = typing.get_args(VggLayer)
+VGG_LAYERS: tuple[str, ...] = typing.get_args(VggLayer.__value__)
 """Names of all VGG layers that a loss can use, from shallow to deep."""
 FLOW_ESTIMATORS = ("farneback", "raft", "none")
 """Names of the optical flow estimators. Any other `--flow` is a directory of .flo files."""
@@ -204,6 +198,7 @@ def _parse_layer(value: object) -> object:
     return name if name in VGG_LAYERS else value
 
 
+# These are no `type` statements, which would hide their constraints from the fields' metadata.
 NewPath = Annotated[Path, BeforeValidator(_locate_path), AfterValidator(_check_path)]
 """A valid path that need not exist yet, with `~` expanded."""
 PathText = Annotated[str, BeforeValidator(_locate_path)]

@@ -14,9 +14,9 @@ from vidstyle.networks.convolution import FrozenConvolution
 from vidstyle.ops.resize import divide_size
 from vidstyle.types import NetworkWidth, Size
 
-Features = dict[str, Tensor]
+type Features = dict[str, Tensor]
 """A tensor for each layer name: usually the layer's activations, (N, C, H, W)."""
-Convolutions = dict[str, tuple[Tensor, Tensor]]
+type Convolutions = dict[str, tuple[Tensor, Tensor]]
 """The weight, (out, in, 3, 3), and bias, (out,), for each layer name, from shallow to deep."""
 
 _AVERAGE_POOLING_GAIN = 2.0

@@ -10,7 +10,7 @@ from vidstyle.errors import VidstyleError
 from vidstyle.networks.vgg import VGG, Features
 from vidstyle.ops.filters import mean_channel
 
-Loss = Callable[[Features], Tensor]
+type Loss = Callable[[Features], Tensor]
 """A loss term: maps the activations of each layer to a scalar. The key "input" holds the image."""
 
 _OUT_OF_RANGE_WEIGHT = 1000.0

@@ -4,8 +4,6 @@ On a CPU, OpenCV's spatial filters are 3 to 300 times as fast as torch's. All co
 primitives is written once, for tensors on any device. Most primitives take arrays too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import wraps
 from importlib import import_module

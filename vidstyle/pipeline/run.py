@@ -1,7 +1,5 @@
 """The entry point that runs a job: validate, stylize, encode the chunks, and join them."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Sequence
 from contextlib import ExitStack, closing

@@ -10,7 +10,7 @@ from vidstyle.progress import timed
 from vidstyle.temporal.driver import StylizedFrame
 from vidstyle.types import ImageArray
 
-_Saved = tuple[int, ImageArray]
+type _Saved = tuple[int, ImageArray]
 """The index and the image of a saved frame."""
 
 _MAX_PENDING_FRAMES = 32

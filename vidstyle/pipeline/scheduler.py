@@ -33,12 +33,7 @@ from vidstyle.pipeline.job.preparation import PreparedJob, prepare_job
 from vidstyle.pipeline.job.tracked_masks import track_masks
 from vidstyle.pipeline.job.validation import check_inputs
 from vidstyle.pipeline.plan.planning import plan_job, start_afresh
-from vidstyle.pipeline.segments import (
-    Segment,
-    load_segments,
-    split_evenly,
-    stylize_segment,
-)
+from vidstyle.pipeline.segments import Segment, load_segments, split_evenly, stylize_segment
 from vidstyle.pipeline.workers.cluster import RayWorkers, connect_ray
 from vidstyle.pipeline.workers.interface import Workers, uses_cluster
 from vidstyle.pipeline.workers.local import LocalWorkers

@@ -31,7 +31,7 @@ from vidstyle.types import AnyArray, FloatArray, Frame, ImageUint8
 _CELLS = 3, 3
 """Rows and columns of the grid of cells in which the illumination gain is measured separately."""
 
-FrameStatistics = npt.NDArray[np.void]
+type FrameStatistics = npt.NDArray[np.void]
 """Structured array, (T,), with one record of `_FIELDS` for each frame of a shot."""
 _FIELDS = [
     ("step", float, 3),  # log gain of the same surfaces since the previous frame, per channel

@@ -43,7 +43,7 @@ _BLEED_PX = 2
 """Number of rows or columns at the inner edge of a letterbox bar into which compression can bleed
 the image."""
 
-LineGreyLevels = tuple[ImageUint8, ImageUint8]
+type LineGreyLevels = tuple[ImageUint8, ImageUint8]
 """The median, upper quartile and highest grey level of each row, (3, H), and of each column,
 (3, W)."""
 

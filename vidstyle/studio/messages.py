@@ -11,7 +11,7 @@ from gradio.utils import get_upload_folder
 from vidstyle.pipeline.job import tracked_masks
 from vidstyle.progress import PEOPLE_LOGGER
 
-Warnings = dict[str, str]
+type Warnings = dict[str, str]
 """The text of each warning, keyed by its topic, so that a repeated warning is shown once."""
 
 _REWORDED_LOGGERS = (PEOPLE_LOGGER, tracked_masks.logger.name)

@@ -56,7 +56,7 @@ _QUEUE_INTERVAL_SECONDS = 0.05
 """Time for which Gradio's idle event queue sleeps, in seconds. The value is Gradio's default on
 Windows; the default of 1 ms elsewhere keeps a tenth of a core busy."""
 
-Snapshot = dict[str, dict[str, Any]]
+type Snapshot = dict[str, dict[str, Any]]
 """The state of the page: the properties of each component, keyed by the component's name."""
 
 

@@ -8,8 +8,8 @@ from typing import Any
 
 from vidstyle.config.settings import Settings
 from vidstyle.media.decoding.source import Source
-from vidstyle.media.images.files import shorten_name
 from vidstyle.media.images.sequences import LiteralPath, frame_name
+from vidstyle.paths import shorten_name
 from vidstyle.pipeline.job.description import Job
 from vidstyle.pipeline.preview.previews import preview_settings
 from vidstyle.studio.selection import Selection

@@ -20,7 +20,7 @@ from vidstyle.studio.selection import Selection
 from vidstyle.studio.session import Studio
 from vidstyle.types import Frame
 
-Declare = Callable[..., Any]
+type Declare = Callable[..., Any]
 """A function that declares a component, given the component's class, name and properties.
 
 The name is also the HTML id. Properties such as `on_click` and `on_input` are event handlers. To
@@ -221,14 +221,7 @@ def _render_sidebar(studio: Studio, declare: Declare, control: Declare) -> None:
             label="Style weight",
             info="From the input to an abstract painting.",
         )
-        control(
-            _Slider,
-            "scale",
-            minimum=0.25,
-            maximum=4,
-            step=0.05,
-            label="Style scale",
-        )
+        control(_Slider, "scale", minimum=0.25, maximum=4, step=0.05, label="Style scale")
         control(
             gr.Checkbox,
             "motifs",
@@ -256,17 +249,9 @@ def _render_sidebar(studio: Studio, declare: Declare, control: Declare) -> None:
         with declare(gr.Row, "output"):
             sizes = [(f"{input_side} (original)", 0), *smaller_sides]
             control(
-                gr.Dropdown,
-                "preset",
-                choices=["draft", "balanced", "fine", "film"],
-                label="Preset",
+                gr.Dropdown, "preset", choices=["draft", "balanced", "fine", "film"], label="Preset"
             )
-            control(
-                gr.Dropdown,
-                "size",
-                choices=sizes,
-                label="Output size in pixels",
-            )
+            control(gr.Dropdown, "size", choices=sizes, label="Output size in pixels")
     with declare(gr.Column, "actions"):
         declare(gr.HTML, "status", value=_status_html(studio))
         declare(

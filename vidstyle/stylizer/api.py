@@ -30,11 +30,7 @@ from vidstyle.media.decoding.source import (
     fill_transparent_pixels,
 )
 from vidstyle.media.decoding.timeline import exact_rate
-from vidstyle.media.images.files import (
-    split_alpha,
-    stack_alpha,
-    to_style,
-)
+from vidstyle.media.images.files import split_alpha, stack_alpha, to_style
 from vidstyle.media.user_inputs.arrays import (
     ImageLike,
     MaskLike,
@@ -60,17 +56,11 @@ from vidstyle.stylizer.caller_frames import (
 from vidstyle.stylizer.streaming import stylize_shots
 from vidstyle.tracking.named import track_selection
 from vidstyle.tracking.segment import matte
-from vidstyle.types import (
-    AnyArray,
-    Frame,
-    ImageArray,
-    MaskReader,
-    Size,
-)
+from vidstyle.types import AnyArray, Frame, ImageArray, MaskReader, Size
 
 logger = logging.getLogger(__name__)
 
-Masks = MaskLike | Sequence[MaskLike]
+type Masks = MaskLike | Sequence[MaskLike]
 """A single mask, or a sequence of masks that assigns styles to regions."""
 
 
@@ -97,11 +87,7 @@ class Stylizer:
     """
 
     def __init__(
-        self,
-        style: ImageLike | Sequence[ImageLike],
-        *,
-        preset: Presets = None,
-        **keywords: Any,
+        self, style: ImageLike | Sequence[ImageLike], *, preset: Presets = None, **keywords: Any
     ) -> None:
         images: dict[Path, Any] = {}
 

@@ -7,25 +7,12 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from vidstyle.errors import UsageError
-from vidstyle.media.decoding.source import (
-    fill_transparent_pixels,
-)
-from vidstyle.media.images.files import (
-    split_alpha,
-)
-from vidstyle.media.user_inputs.arrays import (
-    ImageLike,
-    Restorer,
-    to_pixels,
-)
+from vidstyle.media.decoding.source import fill_transparent_pixels
+from vidstyle.media.images.files import split_alpha
+from vidstyle.media.user_inputs.arrays import ImageLike, Restorer, to_pixels
 from vidstyle.media.user_inputs.spool import Spool
 from vidstyle.ops.resize import resize, size_of
-from vidstyle.types import (
-    Frame,
-    ImageArray,
-    Mask,
-    Size,
-)
+from vidstyle.types import Frame, ImageArray, Mask, Size
 
 
 @dataclass(frozen=True, kw_only=True)

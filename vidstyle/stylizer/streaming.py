@@ -21,10 +21,7 @@ from vidstyle.shots.scan import (
 )
 from vidstyle.stylizer.caller_frames import CallerFrame
 from vidstyle.temporal.intervals import PAINTING_REACH_FRAMES
-from vidstyle.types import (
-    Frame,
-    Shot,
-)
+from vidstyle.types import Frame, Shot
 
 
 def stylize_shots[Result](

@@ -1,33 +1,7 @@
 """Video stylization of one shot: each frame is warped from stylized frames, and then optimised.
 
 Read `propagation` first. It holds the default method, and its docstring lists the steps.
-
-The methods:
-
-- `propagation`: the default, which uses keyframes, and optimises all that is new or has moved.
-- `ruder`: the method of Ruder et al. 2016, as published: all pixels, and no keyframes.
-- `driver`: the entry point, `stylize_shot`, which runs either method over a shot.
-
-The steps of the methods:
-
-- `analyzer`: measures each frame's content and optical flow.
-- `intervals`: chooses the keyframes.
-- `keyframes`: warps keyframes across several frames.
-- `restart`: chooses the pixels of a keyframe that get new strokes.
-- `warm_start`: warps and blends stylized frames into the initial image of a frame.
-- `new_people`: finds the skin and hair among the new pixels between keyframes.
-- `new_paint`: fills new pixels from the user's paintings.
-- `frame_optimizer`: runs the image optimiser of `nst` on a frame.
-- `rendering`: corrects a canvas by what has changed in the content, for the output.
-- `detail`: finds and corrects changes of thin structures, such as text.
-- `sharpness`: restores the contrast that warping and blending remove.
-
-The data:
-
-- `analysis`: what is known about a frame before stylization, and its upload to the device.
-- `canvas`: a stylized frame, and all that follows the scene with its strokes.
-- `state`: the canvases that are carried from frame to frame.
-- `context`: the settings and estimators with which a shot is stylized.
+`driver.stylize_shot` is the entry point.
 
 What depends only on the input is analysed ahead on the CPU. What depends on stylized frames is a
 tensor on the job's device.

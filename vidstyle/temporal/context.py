@@ -17,7 +17,7 @@ from vidstyle.shots.style_schedule import StyleSchedule
 from vidstyle.synthesis.analogy import Analogy
 from vidstyle.types import FloatArray, ImageArray, People
 
-PeopleSearch = Callable[[Tensor, bool], People[Tensor]]
+type PeopleSearch = Callable[[Tensor, bool], People[Tensor]]
 """`find_people` with a job's detector, given a `FrameContent.image` and `is_coarse`."""
 
 

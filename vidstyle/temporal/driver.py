@@ -39,9 +39,9 @@ from vidstyle.types import AnyArray, FloatArray, Frame, ImageArray
 _RENDERED_AHEAD_FRAMES = 2
 """Number of frames that may wait for their rendering while the next frame is stylized."""
 
-_Planned = tuple[Interval, Keyframe | None]
+type _Planned = tuple[Interval, Keyframe | None]
 """An interval, and the interval's stylized keyframe if the method has one."""
-_Unrendered = tuple[FrameAnalysis, Callable[[], AnyArray], PropagationState | None]
+type _Unrendered = tuple[FrameAnalysis, Callable[[], AnyArray], PropagationState | None]
 """A frame, a function that renders the frame's canvas, and the state if the frame is a keyframe."""
 
 
@@ -247,9 +247,7 @@ def _add_keyframes(
 
 
 def _render_intervals(
-    planned: Iterable[_Planned],
-    state: PropagationState | None,
-    optimizer: FrameOptimizer,
+    planned: Iterable[_Planned], state: PropagationState | None, optimizer: FrameOptimizer
 ) -> Iterator[StylizedFrame]:
     """Stylizes the frames of each interval on this thread, and yields them rendered by a pool.
 

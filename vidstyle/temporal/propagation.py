@@ -69,7 +69,7 @@ from vidstyle.temporal.warm_start import (
 )
 from vidstyle.types import People
 
-_Scope = Literal["new pixels", "moving pixels", "all pixels"]
+type _Scope = Literal["new pixels", "moving pixels", "all pixels"]
 """The pixels of a frame that are optimised. "moving pixels" includes the new pixels."""
 
 _KEYFRAME_WEIGHT = 1.5

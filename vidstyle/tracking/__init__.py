@@ -1,13 +1,4 @@
-"""Object selection and tracking with SAM 2 (Segment Anything Model 2), and alpha matting.
-
-Read `segment` first.
-
-- `segment`: segments an object in one image, from points or a rough mask, and computes its matte.
-- `track`: propagates an object's mask through the frames of a shot.
-- `detect`: finds the boxes and classes of the objects in one image.
-- `named`: finds and tracks all objects of some classes through a video.
-- `model`: downloads and loads the models, and prepares their input.
-"""
+"""Object selection and tracking with SAM 2, and alpha matting. Read `segment` first."""
 
 from importlib.util import find_spec
 

@@ -3,8 +3,6 @@
 `detect` is all that the rest of vidstyle knows of the detector.
 """
 
-from __future__ import annotations
-
 from functools import cache
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Loads SAM 2.1 (Ravi et al. 2024, arXiv 2408.00714), with helpers that the detector shares."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import cache

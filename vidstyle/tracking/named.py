@@ -29,7 +29,7 @@ _MAX_UNCOVERED_FRACTION = 0.01
 """Largest fraction of an object that may lie further than `_OUTLINE_TOLERANCE` outside a mask that
 covers the object. The fraction is smaller than a raised hand's share of a person."""
 
-_Tracked = tuple[Frame, BoolMask]
+type _Tracked = tuple[Frame, BoolMask]
 """A frame, and the mask of the selection in the frame."""
 
 

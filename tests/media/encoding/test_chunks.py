@@ -58,12 +58,7 @@ def convert_in_chunks(source: Path, output: Path, *settings: dict[str, Any]) -> 
         encode = EncodeSettings(**settings[number % len(settings)])
         files.append(directory / f"a{output.suffix}")
         write_chunk(
-            files[-1:],
-            output,
-            partial(islice, frames, length),
-            opened.times,
-            opened.info,
-            encode,
+            files[-1:], output, partial(islice, frames, length), opened.times, opened.info, encode
         )
     join_chunks(output, files, opened.times, opened.info)
     return output

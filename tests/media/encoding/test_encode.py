@@ -21,12 +21,7 @@ from vidstyle.config.sections import EncodeSettings, SourceSettings
 from vidstyle.errors import MediaError, UsageError
 from vidstyle.media.decoding.source import open_source
 from vidstyle.media.encoding.animation import write_animation
-from vidstyle.media.encoding.output import (
-    check_no_overlap,
-    check_output,
-    output_kind,
-    output_path,
-)
+from vidstyle.media.encoding.output import check_no_overlap, check_output, output_kind, output_path
 from vidstyle.media.images.files import flatten_alpha, read_style
 from vidstyle.types import Frame, MediaInfo, to_uint8
 
@@ -360,12 +355,7 @@ def test_parts_of_a_video_add_up_to_the_whole(tmp_path: Path) -> None:
 
 
 def test_output_kind_is_inferred_from_the_path() -> None:
-    kinds = {
-        "a.mp4": "video",
-        "a.PNG": "image",
-        "a": "frames",
-        "s.%04d.exr": "frames",
-    }
+    kinds = {"a.mp4": "video", "a.PNG": "image", "a": "frames", "s.%04d.exr": "frames"}
     assert {name: output_kind(Path(name)) for name in kinds} == kinds
     with pytest.raises(UsageError, match=r"cannot write \.avi files; choose \.mp4"):
         output_kind(Path("a.avi"))

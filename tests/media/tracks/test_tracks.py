@@ -51,8 +51,7 @@ def audio_summary(path: Path) -> tuple[str, float, float, float]:
 
 
 @pytest.mark.parametrize(
-    ("source", "target"),
-    [("in.mp4", "a.mp4"), ("in.mkv", "a.mkv"), ("in.mp4", "a.mov")],
+    ("source", "target"), [("in.mp4", "a.mp4"), ("in.mkv", "a.mkv"), ("in.mp4", "a.mov")]
 )
 def test_audio_subtitles_and_metadata_are_copied(tmp_path: Path, source: str, target: str) -> None:
     """The audio is not re-encoded and stays in sync. The GPS location is removed."""

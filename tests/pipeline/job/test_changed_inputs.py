@@ -60,13 +60,7 @@ def stylize_undisturbed(source):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    "stage",
-    [
-        "scanning frame 0",
-        "analysing the shot",
-        "encoding",
-        "joining the chunks",
-    ],
+    "stage", ["scanning frame 0", "analysing the shot", "encoding", "joining the chunks"]
 )
 @pytest.mark.parametrize(
     ("source", "changed"),

@@ -3,12 +3,7 @@
 import numpy as np
 
 from tests.clips import make_clip, moving
-from tests.pipeline.helpers import (
-    Recorder,
-    fast_keywords,
-    make_style,
-    read_stack,
-)
+from tests.pipeline.helpers import Recorder, fast_keywords, make_style, read_stack
 from tests.scenes import Scene
 from vidstyle import stylize
 

@@ -118,7 +118,7 @@ CHANGES = {
 
 
 @pytest.mark.parametrize(
-    "keyword", [key for key, info in FLAG_TABLE.items() if info.affects_frames]
+    "keyword", [key for key, info in FLAG_TABLE.items() if info.affects == "frames"]
 )
 def test_every_setting_that_affects_frames_changes_the_fingerprint(keyword, vgg19_file) -> None:
     make_take(Path("in.mkv"), 3)

@@ -3,13 +3,7 @@
 import numpy as np
 import pytest
 
-from tests.pipeline.helpers import (
-    Interrupted,
-    Recorder,
-    make_style,
-    read_stack,
-    write_png,
-)
+from tests.pipeline.helpers import Interrupted, Recorder, make_style, read_stack, write_png
 from tests.pipeline.plan.film import SHOTS, Film
 from tests.scenes import procedural_image
 

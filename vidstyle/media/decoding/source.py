@@ -415,8 +415,7 @@ class ImageSequenceReader:
             )
         if is_exr(self.paths[0]) and not has_square_pixels(self.paths[0]):
             logger.warning(
-                "%s: ignoring its pixel aspect ratio; export it with square pixels",
-                path,
+                "%s: ignoring its pixel aspect ratio; export it with square pixels", path
             )
 
     def read(self, numbers: Iterable[int]) -> Iterator[ImageArray]:

@@ -76,7 +76,7 @@ The filter must precede any use of PyAV's `side_data`, which frees a profile's n
 crashes.
 """
 
-_DecodedFrame = tuple[VideoFrame, Fraction]
+type _DecodedFrame = tuple[VideoFrame, Fraction]
 """A decoded frame and its sample aspect ratio (the width of a pixel over its height)."""
 
 

@@ -14,7 +14,8 @@ from av.filter import Graph
 from PIL import Image, ImageChops
 
 from vidstyle.media.decoding.video_decoder import Packet
-from vidstyle.media.images.files import atomic_write, stack_alpha
+from vidstyle.media.images.files import stack_alpha
+from vidstyle.paths import atomic_write
 from vidstyle.types import Frame, ImageUint8, MediaInfo, to_uint8
 
 _TICK_SECONDS = Fraction(1, 100)
@@ -40,7 +41,7 @@ _GIF_DISPOSAL = b"\x09\x00\x00\xff"
 """Contents of a graphic control extension: restore the background, a delay that the muxer fills in,
 and 255 as the transparent palette entry."""
 
-_ImageReader = Callable[[], Iterator[Image.Image]]
+type _ImageReader = Callable[[], Iterator[Image.Image]]
 """Function that returns the RGBA images of an animation, anew on each call."""
 
 
@@ -74,7 +75,7 @@ def write_animation(
                 yield Image.fromarray(to_uint8(stack_alpha(frame))).convert("RGBA")
 
     write = _write_webp if path.suffix.lower() == ".webp" else _write_gif_or_apng
-    with atomic_write(path) as temporary:
+    with atomic_write(path, av.FFmpegError) as temporary:
         write(temporary, read_images, [*ticks.values(), end_tick], info)
 
 

@@ -38,8 +38,6 @@ from vidstyle.media.images.files import (
     ANIMATED_SUFFIXES,
     DEEP_SUFFIXES,
     WRITABLE_SUFFIXES,
-    atomic_write,
-    name_temporary_file,
     read_metadata,
     stack_alpha,
     write_image,
@@ -55,10 +53,12 @@ from vidstyle.media.images.sequences import (
 from vidstyle.media.tracks.copying import lost_tracks, warn_about_transcoding
 from vidstyle.paths import (
     PathLike,
+    atomic_write,
     delete_spent_file,
     expand_path,
     flush_to_disk,
     identify_file,
+    name_temporary_file,
     retry_while_open,
     to_path,
 )
@@ -299,7 +299,7 @@ def write_chunk(
     """
     kind = output_kind(output)
     if kind == "video":
-        with atomic_write(files[0]) as temporary:
+        with atomic_write(files[0], av.FFmpegError) as temporary:
             encode_video_chunk(temporary, output, read_frames(), info, settings)
     elif kind == "image" and info.frames > 1:
         write_animation(files[0], read_frames, times, info)
@@ -344,7 +344,7 @@ def join_chunks(
 
     try:
         if output_kind(output) == "video":
-            with atomic_write(targets[0]) as temporary:
+            with atomic_write(targets[0], av.FFmpegError) as temporary:
                 join_video_chunks(temporary, output, files, times, info)
                 flush_to_disk(temporary)
                 check_source()

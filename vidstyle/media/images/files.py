@@ -1,22 +1,18 @@
 """Reading and writing of image files. Embedded colour profiles are converted to sRGB."""
 
-import hashlib
 import logging
 import math
-import os
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-import av
 import cv2
 import numpy as np
 from PIL import Image
 from PIL.ExifTags import IFD, TAGS
 from PIL.ExifTags import Base as Tag
 
-from vidstyle.errors import MediaError, TooLargeError, UsageError
+from vidstyle.errors import TooLargeError, UsageError
 from vidstyle.limits import MAX_PIXELS, MAX_SCAN_PIXELS
 from vidstyle.media.diagnostics import collect_diagnostics
 from vidstyle.media.images.deep import is_deep_grey, is_deep_jpeg2000, read_deep_pixels, scale_grey
@@ -25,7 +21,7 @@ from vidstyle.media.images.headers import open_image
 from vidstyle.media.images.profiles import ImageColors
 from vidstyle.media.privacy import filter_exif, name_private_tags
 from vidstyle.ops.resize import resize, size_of
-from vidstyle.paths import delete_file, delete_spent_file, retry_while_open
+from vidstyle.paths import atomic_write
 from vidstyle.types import Frame, ImageArray, ImageUint8, Size, to_uint8, to_uint16
 
 logger = logging.getLogger(__name__)
@@ -264,43 +260,6 @@ def check_aspect_ratio(
 
 
 # Writing --------------------------------------------------------------------------------------
-
-
-def shorten_name(name: str) -> str:
-    """Shortens a file name of over 200 bytes to 40 characters and a hash. Other names are kept.
-
-    The result leaves room for a suffix, since most file systems allow 255 bytes.
-    """
-    encoded = os.fsencode(name)
-    if len(encoded) <= 200:
-        return name
-    return f"{name[:40]}-{hashlib.sha256(encoded).hexdigest()[:16]}"
-
-
-def name_temporary_file(path: Path) -> Path:
-    """Returns the hidden file, beside `path`, that `atomic_write` deletes, fills and renames."""
-    return path.parent / f".{shorten_name(path.stem)}.part{path.suffix}"
-
-
-@contextmanager
-def atomic_write(path: Path) -> Iterator[Path]:
-    """Yields a temporary path that atomically replaces `path` if the block succeeds.
-
-    Missing parent directories are created. A link at either path is replaced, not followed.
-
-    Raises:
-        MediaError: the file cannot be written.
-    """
-    temporary = name_temporary_file(path)
-    try:
-        path.parent.mkdir(parents=True, exist_ok=True)
-        delete_file(temporary)
-        yield temporary
-        retry_while_open(temporary.replace, path)
-    except (av.FFmpegError, OSError) as error:
-        raise MediaError(f"cannot write to {path}: {error.strerror or error}") from error
-    finally:
-        delete_spent_file(temporary)
 
 
 def write_image(path: Path, image: ImageArray, **metadata: Any) -> None:

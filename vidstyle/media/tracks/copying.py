@@ -45,11 +45,7 @@ logger = logging.getLogger(__name__)
 
 _MP4_CODECS = {"aac", "mp3float", "ac3", "eac3", "alac", "mov_text"}
 """Decoder names of the audio and subtitle codecs that players support in MP4."""
-_PLAYABLE_CODECS = {
-    "mp4": _MP4_CODECS,
-    "mov": _MP4_CODECS,
-    "webm": {"opus", "vorbis", "webvtt"},
-}
+_PLAYABLE_CODECS = {"mp4": _MP4_CODECS, "mov": _MP4_CODECS, "webm": {"opus", "vorbis", "webvtt"}}
 """Decoder names of the audio and subtitle codecs that are copied, by container format.
 
 Matroska has no entry, and takes every codec that FFmpeg can write to it.

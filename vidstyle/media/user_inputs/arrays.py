@@ -17,26 +17,17 @@ from vidstyle.media.images.headers import check_format
 from vidstyle.media.images.profiles import ImageColors
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.paths import PathLike, is_path, to_path
-from vidstyle.types import (
-    AnyArray,
-    FloatArray,
-    Frame,
-    ImageArray,
-    Mask,
-    MaskReader,
-    Size,
-    to_uint8,
-)
+from vidstyle.types import AnyArray, FloatArray, Frame, ImageArray, Mask, MaskReader, Size, to_uint8
 
-ImageLike = PathLike | Image.Image | AnyArray | torch.Tensor
+type ImageLike = PathLike | Image.Image | AnyArray | torch.Tensor
 """An image as a caller passes it: a path, a Pillow image, an array or a tensor.
 
 Arrays are (H, W, C) and tensors are (C, H, W) or (1, C, H, W), with C = 3 (RGB) or 4 (RGBA). Values
 are uint8, uint16, or floats in [0, 1].
 """
-MaskLike = AnyArray | torch.Tensor
+type MaskLike = AnyArray | torch.Tensor
 """A mask as a caller passes it, in [0, 1]: (H, W) for all frames, or (T, H, W) for T frames."""
-Restorer = Callable[[ImageArray], Any]
+type Restorer = Callable[[ImageArray], Any]
 """A function that converts a stylized image to the type, dtype and device of the caller's image."""
 _RANGE_TOLERANCE = 1e-3
 """Largest distance outside [0, 1] at which a float value is clipped instead of rejected.

@@ -22,7 +22,7 @@ _MAX_RESAMPLING_LEAD_FRAMES = 2
 """Most images by which FFmpeg's resampling runs ahead of a video's clock before dropping one."""
 
 
-_Resampling = list[int]
+type _Resampling = list[int]
 """An estimate of the images that FFmpeg extracts when it resamples a video: the number of the
 image, from 0, that shows each frame of the whole video, followed by the count of the images."""
 

@@ -107,7 +107,10 @@ def list_inputs(
     _warn_about_skipped("files that are neither videos nor supported images", named.keys() - names)
     proxies = _find_proxies(names)
     _warn_about_skipped("proxies of other inputs", proxies)
-    earlier = {*filter(provenance.is_output, names.keys() - proxies)}
+    # An output is named after its input. Hashing all files of a drive would take long.
+    stems = Counter(path.name.partition(".")[0] for path in names)
+    namesakes = (path for path in names.keys() - proxies if stems[path.name.partition(".")[0]] > 1)
+    earlier = {*filter(provenance.is_output, namesakes)}
     if earlier | proxies == names.keys():  # the user has asked for a second pass
         earlier.clear()
     _warn_about_skipped("outputs of earlier batches", earlier)

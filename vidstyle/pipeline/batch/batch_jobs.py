@@ -12,9 +12,7 @@ from vidstyle.config.loading import Presets
 from vidstyle.config.settings import Settings
 from vidstyle.errors import BatchError, UsageError, VidstyleError
 from vidstyle.media.encoding.output import check_no_overlap, output_path
-from vidstyle.media.images.sequences import (
-    list_images,
-)
+from vidstyle.media.images.sequences import list_images
 from vidstyle.paths import PathLike, to_path, to_paths
 from vidstyle.pipeline.batch.batch_inputs import list_inputs
 from vidstyle.pipeline.batch.provenance import Provenance, drop_video_settings
@@ -73,9 +71,7 @@ def stylize_batch(
     output_directory = output_path(output_directory)
     progress = to_progress(progress)
     provenance = Provenance()
-    with closing(progress):
-        progress.stage("checking the inputs")
-        sources = list_inputs(directory, output_directory, settings, format, provenance)
+    sources = list_inputs(directory, output_directory, settings, format, provenance)
     jobs = [Job.from_paths(source, styles, output, settings) for output, source in sources.items()]
     check_styles(jobs[0])
     inputs = {path for job in jobs for path in job.inputs}

@@ -14,8 +14,8 @@ from functools import cache
 from pathlib import Path
 
 from vidstyle.config.fields import to_flag
-from vidstyle.config.recorded import is_recorded
-from vidstyle.config.sections import FLAG_TABLE, RunSettings
+from vidstyle.config.recorded import list_recorded
+from vidstyle.config.sections import FLAG_TABLE
 from vidstyle.config.settings import Settings
 from vidstyle.config.values import NO_STYLE, schedule_entries
 from vidstyle.media.images.sequences import frame_files
@@ -25,7 +25,7 @@ from vidstyle.pipeline.job.validation import find_unmet_needs
 
 logger = logging.getLogger(__name__)
 
-Origin = dict[str, str]
+type Origin = dict[str, str]
 """The name of an input or of a setting that must be recorded → a digest of its value."""
 
 
@@ -64,12 +64,7 @@ class Provenance:
 
     def describe(self, job: Job) -> Origin:
         """Returns all that the user has given to a job, with each file counted by its content."""
-        values = {
-            info.flag: str(getattr(job.settings, key))
-            for key, info in FLAG_TABLE.items()
-            if is_recorded(job.settings, key)
-            and (info.affects_frames or info.section is not RunSettings)
-        }
+        values = list_recorded(job.settings, "frames", "finishing", "encoding")
         values |= {"input": self._hash_files([job.source])}
         values |= self._describe_files(job.settings, job.styles)
         if job.settings.shots:

@@ -14,8 +14,7 @@ from itertools import pairwise, takewhile
 from pathlib import Path
 from typing import NamedTuple
 
-from vidstyle.config.fields import to_flag
-from vidstyle.config.sections import EncodeSettings
+from vidstyle.config.recorded import list_recorded
 from vidstyle.media.decoding.source import Source
 from vidstyle.media.encoding.output import output_kind
 from vidstyle.media.encoding.video_encoder import allows_reordering
@@ -94,8 +93,7 @@ def describe_encoding(job: PreparedJob, source: Source) -> dict[str, str]:
         values["--keyframes"] = "True"
     if kind == "video":
         values["the frame rate"] = f"{info.rate} {allows_reordering(info)}"
-        chosen = {key: getattr(job.settings, key) for key in EncodeSettings.model_fields}
-        values |= {to_flag(key): str(value) for key, value in chosen.items() if value is not None}
+        values |= list_recorded(job.settings, "encoding")
     elif kind == "image":  # an animation has its own times, and a photo its metadata
         metadata = job.stamps.find_digest(job.source) if info.kind == "image" else ""
         times = [time - info.start for time in source.times]

@@ -19,14 +19,8 @@ from tqdm import tqdm
 from vidstyle.concurrency import count_cores
 from vidstyle.media.encoding.output import final_path, join_chunks, output_kind
 from vidstyle.media.encoding.video_encoder import estimate_video_bytes
-from vidstyle.media.images.files import atomic_write
 from vidstyle.media.images.sequences import name_output_frames, written_paths
-from vidstyle.paths import (
-    delete_file,
-    flush_to_disk,
-    hash_file,
-    retry_while_open,
-)
+from vidstyle.paths import atomic_write, delete_file, flush_to_disk, hash_file, retry_while_open
 from vidstyle.pipeline.chunks.records import (
     CHUNK_FRAMES,
     ChunkRecord,
@@ -156,10 +150,7 @@ class ChunkStore:
             if not self.has_all_frames(chunk):
                 first, last = (self._info.number + index for index in (chunk[0], chunk[-1]))
                 logger.warning(
-                    "%s is damaged; frames %d-%d have to be recomputed",
-                    damaged,
-                    first,
-                    last,
+                    "%s is damaged; frames %d-%d have to be recomputed", damaged, first, last
                 )
             elif damaged.exists():  # a missing file was moved into an earlier output by `join`
                 logger.warning("%s is damaged; its frames have to be encoded again", damaged)

@@ -13,9 +13,8 @@ from vidstyle.config.settings import Look, Settings
 from vidstyle.errors import UsageError, VidstyleError
 from vidstyle.media.decoding.source import Source, input_kind, open_source
 from vidstyle.media.encoding.output import output_path
-from vidstyle.media.images.files import shorten_name
 from vidstyle.media.images.sequences import is_sequence, written_paths
-from vidstyle.paths import PathLike, to_path, to_paths
+from vidstyle.paths import PathLike, shorten_name, to_path, to_paths
 from vidstyle.pipeline.workspace.directory import Workspace
 
 

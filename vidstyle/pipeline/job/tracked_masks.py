@@ -22,12 +22,7 @@ from vidstyle.pipeline.workspace.own_files import delete_own_paths
 from vidstyle.progress import Progress, timed
 from vidstyle.tracking.detect import detect
 from vidstyle.tracking.named import select_nothing, track_shot
-from vidstyle.tracking.segment import (
-    Point,
-    matte,
-    refine_mask,
-    segment,
-)
+from vidstyle.tracking.segment import Point, matte, refine_mask, segment
 from vidstyle.types import BoolMask, Frame, Mask, MaskReader, ObjectSelector
 
 logger = logging.getLogger(__name__)

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import numpy as np
 
-from vidstyle.config.recorded import is_recorded
+from vidstyle.config.recorded import list_recorded
 from vidstyle.config.sections import FLAG_TABLE
 from vidstyle.config.settings import Look, Settings
 from vidstyle.config.values import MODELS
@@ -33,6 +33,12 @@ from vidstyle.shots.style_schedule import StyleSchedule
 
 _FILMED_NAMES = FRAMES_NAME, "--style-schedule", "render size", "bit depth"
 """The parts of a fingerprint that matter in a shot that stays as filmed."""
+_INDIRECT_FLAGS = {
+    "--model",
+    "--style-blend",
+    *(x.flag for x in FLAG_TABLE.values() if not x.is_look),
+}
+"""The settings that count by their effect on a shot, such as its frames, and not by their value."""
 _HASHED_WEIGHTS_BYTES = 2**20
 """Number of bytes at the start of the weights file that tell the downloads apart."""
 
@@ -52,23 +58,6 @@ def _describe_model(aliases: dict[str, str], model: str) -> str:
     if aliases.get(start) == "":
         aliases[start] = whole
     return start if aliases.get(start) == whole else whole
-
-
-def list_look_values(settings: Settings, affects_frames: bool) -> dict[str, str]:
-    """Returns flag → value for the settings of a look that can act, and must be recorded.
-
-    Args:
-        affects_frames: whether to list the settings of stylizing, or else those of finishing.
-    """
-    return {
-        info.flag: str(getattr(settings, keyword))
-        for keyword, info in FLAG_TABLE.items()
-        if info.is_look
-        and info.affects_frames == affects_frames
-        and is_recorded(settings, keyword)
-        and (settings.mask_count or "mask" not in info.needs)
-        and keyword not in ("model", "style_blend")  # these count by their effect
-    }
 
 
 def stays_as_filmed(fingerprint: dict[str, str]) -> bool:
@@ -149,7 +138,7 @@ class Fingerprinter:
                     fingerprint=fingerprint,
                     key=make_key([key, repetitions[key]]) if repetitions[key] else key,
                     mask_keys=mask_keys[number],
-                    finishing=list_look_values(settings, affects_frames=False),
+                    finishing=list_recorded(settings, "finishing"),
                     breaks=(frames.start + 1 + np.flatnonzero(np.diff(np.sign(paint)))).tolist(),
                 )
             )
@@ -163,7 +152,8 @@ class Fingerprinter:
     def _describe_look(self, settings: Settings) -> dict[str, str]:
         """Returns the part of a fingerprint that all shots of a look share."""
         info = self._source.info
-        values = list_look_values(settings, affects_frames=True)
+        recorded = list_recorded(settings, "frames")
+        values = {flag: value for flag, value in recorded.items() if flag not in _INDIRECT_FLAGS}
         values["render size"] = f"{info.width}x{info.height}"
         values["bit depth"] = str(8 * info.bytes_per_channel)
         if settings.changes_frames(bool(self._job.paintings)):
@@ -229,7 +219,7 @@ class Fingerprinter:
         """Returns a digest of the .flo files between a shot's frames, or else of the estimator."""
         settings = self._job.settings
         if not self._flow_files:
-            return settings.flow if is_recorded(settings, "flow") else ""
+            return list_recorded(settings, "frames").get("--flow", "")
         own = [
             (current - frames.start, other - frames.start, self._job.stamps.find_digest(file))
             for (current, other), file in self._flow_files.items()

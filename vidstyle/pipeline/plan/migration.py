@@ -18,7 +18,8 @@ from fractions import Fraction
 from pathlib import Path
 from typing import Any
 
-from vidstyle.config.sections import FLAG_TABLE
+from vidstyle.config.fields import to_flag
+from vidstyle.config.recorded import OMITTED_VALUES
 from vidstyle.config.settings import Look, Settings
 from vidstyle.config.values import FLOW_ESTIMATORS, Position, schedule_entries
 from vidstyle.errors import MediaError, UsageError
@@ -48,8 +49,20 @@ logger = logging.getLogger(__name__)
 
 _CHUNK_NAME = "[0-9]{7}-[0-9]{7}"
 """Pattern of the name of a chunk in format 1: the indices of its first and its last frame."""
-_FILE_KEYWORDS = "mask", "init", "flow", "model", "style_schedule", "keyframes"
-"""The settings that can name files, of which format 1 has stored only digests."""
+_FRAME_KEYWORDS = """seed size start end cuts fps preserve_skin optimizer iterations
+    keyframe_iterations frame_iterations working_size render_size network_width bfloat16 tv_weight
+    temporal_weight keyframe_interval long_term_frames loop select mask_invert mask_feather
+    mask_track color_transfer saliency patches contours outlines coarse_to_fine refine keep_bars
+    follow_light crop_style content_weight content_layers style_weight style_loss style_layers
+    style_scale motifs style_blend style_fade recolor_style"""
+"""The settings whose values a manifest of format 1 holds. Of files, it holds only digests."""
+_CHUNK_KEYWORDS = """mask_blend preserve_color preserve_brightness strength
+    codec codec_profile crf pix_fmt"""
+"""The settings whose values only the records of chunks hold in format 1."""
+_TEXT_KEYWORDS = (
+    "start end codec codec_profile pix_fmt optimizer network_width style_loss mask_blend"
+)
+"""The settings whose values format 1 holds without quotes."""
 _MANIFEST_ERRORS = (
     UsageError,
     KeyError,
@@ -145,7 +158,7 @@ def _rebuild_job(job: PreparedJob, saved: dict[str, Any], directory: Path) -> Pr
     def find_file_setting(keyword: str, describe: Callable[[Settings], str]) -> Any:
         """Returns the value of a setting, from any of the job's looks, with the old digest."""
         candidates = (look.settings for look in [Look(Settings(), ()), *job.list_looks()])
-        stored = saved[FLAG_TABLE[keyword].flag]
+        stored = saved[to_flag(keyword)]
         return {describe(other): getattr(other, keyword) for other in candidates}[stored]
 
     def describe_flow(settings: Settings) -> str:
@@ -162,17 +175,14 @@ def _rebuild_job(job: PreparedJob, saved: dict[str, Any], directory: Path) -> Pr
     model = next((model for model in models if hash_weights(model) == saved["--model"]), None)
     if styles is None or model is None or hash_files([job.source]) != saved["input"]:
         return None
-    # Only the record of a chunk has the settings of finishing and encoding.
-    unknown = (keyword for keyword, info in FLAG_TABLE.items() if not info.affects_frames)
-    values = {keyword: getattr(job.settings, keyword) for keyword in unknown} | {
-        keyword: _parse_value(keyword, saved[info.flag])
-        for keyword, info in FLAG_TABLE.items()
-        if info.flag in saved and keyword not in _FILE_KEYWORDS
-    }
+    own = "device", "workspace", *_CHUNK_KEYWORDS.split()
+    values = OMITTED_VALUES | {keyword: getattr(job.settings, keyword) for keyword in own}
+    for keyword in (*_FRAME_KEYWORDS.split(), *_CHUNK_KEYWORDS.split()):
+        if to_flag(keyword) in saved:
+            values[keyword] = _parse_value(keyword, saved[to_flag(keyword)])
     values["render_size"] = values["render_size"] or MAX_SIDE_PX
     is_plain_init, is_estimated = len(saved["--init"]) < 64, saved["--flow"] in FLOW_ESTIMATORS
-    settings = Settings.load(
-        **values,
+    values.update(
         model=model,
         mask=find_file_setting("mask", lambda other: hash_files(other.mask)),
         style_schedule=find_file_setting("style_schedule", describe_schedule),
@@ -181,6 +191,7 @@ def _rebuild_job(job: PreparedJob, saved: dict[str, Any], directory: Path) -> Pr
         if is_plain_init
         else find_file_setting("init", lambda other: hash_files(filter(None, [other.init_image]))),
     )
+    settings = Settings.load(**values)
     old_job = replace(job, styles=styles, settings=settings)
     source = old_job.open_source()
     candidates = _list_paintings(job, directory, source.info.size)
@@ -204,13 +215,13 @@ def _parse_value(keyword: str, text: str) -> object:
         frames = None if match[3] == "None" else int(match[3])
         return repr(str(Position(Fraction(int(match[1]), int(match[2])), frames)))
 
-    if keyword in ("start", "end", "codec", "codec_profile", "pix_fmt"):
+    if keyword in _TEXT_KEYWORDS.split():
         return None if text == "None" else text
     text = re.sub(
         r"Position\(seconds=Fraction\((\d+), (\d+)\), frames=(\w+)\)", format_position, text
     )
     text = re.sub(r"Pixel\(x=(\d+), y=(\d+)\)", r"'\1,\2'", text)
-    return text if isinstance(FLAG_TABLE[keyword].default, str) else ast.literal_eval(text)
+    return ast.literal_eval(text)
 
 
 def _list_paintings(

@@ -7,8 +7,8 @@ from typing import NamedTuple
 
 from vidstyle._version import __version__
 from vidstyle.media.encoding.output import output_kind
-from vidstyle.media.images.files import atomic_write
 from vidstyle.networks.weights import load_vgg
+from vidstyle.paths import atomic_write
 from vidstyle.pipeline.chunks.records import describe_encoding, divide_into_chunks
 from vidstyle.pipeline.chunks.store import ChunkStore
 from vidstyle.pipeline.job.preparation import PreparedJob

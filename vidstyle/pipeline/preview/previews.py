@@ -1,7 +1,5 @@
 """Previews: one frame with several presets or styles, or one frame of every shot."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Mapping, Sequence
 from contextlib import nullcontext
 from dataclasses import replace
@@ -12,6 +10,7 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
+from vidstyle.config.recorded import list_recorded
 from vidstyle.config.settings import Settings
 from vidstyle.errors import BatchError, UsageError
 from vidstyle.media.encoding.output import (
@@ -96,7 +95,7 @@ def preview(
         index = 0 if settings.start or is_prompted else inputs.source.info.frames // 2
         look = inputs.find_look(index)
         own_settings, own_styles = job.list_looks()[look]
-        cache_key = str((own_styles, own_settings.frame_values()))
+        cache_key = str((own_styles, list_recorded(own_settings, "frames")))
         if cache_key not in cache:  # presets that differ only in compositing share one result
             cache[cache_key] = inputs.stylize_frame(index, look)
         stylized = cache[cache_key]

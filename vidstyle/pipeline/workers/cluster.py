@@ -12,7 +12,7 @@ from weakref import WeakKeyDictionary
 from vidstyle.device import resolve_device
 from vidstyle.errors import UsageError
 
-Resources = Mapping[str, float]
+type Resources = Mapping[str, float]
 """Amounts of "CPU" and "GPU", which a node has or a task reserves."""
 
 _MAX_TASK_RETRIES = 20

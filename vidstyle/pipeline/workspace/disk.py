@@ -12,8 +12,7 @@ import numpy as np
 from filelock import Timeout
 
 from vidstyle.errors import MediaError, WorkspaceError
-from vidstyle.media.images.files import atomic_write
-from vidstyle.paths import flush_to_disk
+from vidstyle.paths import atomic_write, flush_to_disk
 
 logger = logging.getLogger(__name__)
 

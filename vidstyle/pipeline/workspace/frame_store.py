@@ -18,8 +18,8 @@ import numpy as np
 from PIL.PngImagePlugin import PngImageFile
 
 from vidstyle.errors import MediaError, WorkspaceError
-from vidstyle.media.images.files import atomic_write, write_with_opencv
-from vidstyle.paths import delete_spent_file
+from vidstyle.media.images.files import write_with_opencv
+from vidstyle.paths import atomic_write, delete_spent_file
 from vidstyle.pipeline.workspace.directory import Workspace
 from vidstyle.pipeline.workspace.disk import (
     list_names,

@@ -7,9 +7,9 @@ from typing import Annotated, Any
 
 from pydantic import BaseModel, Field, field_serializer
 
-Key = Annotated[str, Field(pattern="^[0-9a-f]{16}$")]
+type Key = Annotated[str, Field(pattern="^[0-9a-f]{16}$")]
 """A result of `make_key`, which is safe as a part of a file name."""
-ChunkName = Annotated[str, Field(pattern="^[0-9]{7}-[0-9]{7}-[0-9a-f]{8}$")]
+type ChunkName = Annotated[str, Field(pattern="^[0-9]{7}-[0-9]{7}-[0-9a-f]{8}$")]
 """The name of a chunk's files: the frames that the chunk first held, and a digest of its record."""
 FRAMES_NAME = "frames"
 """Name under which a fingerprint holds the digest of the shot's input frames."""

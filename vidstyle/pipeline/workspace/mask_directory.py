@@ -13,9 +13,7 @@ from vidstyle.ops.resize import resize, size_of
 from vidstyle.pipeline.workspace.checkpoints import from_arrays, to_arrays
 from vidstyle.pipeline.workspace.disk import read_arrays, translate_disk_errors, write_arrays
 from vidstyle.tracking.named import Prompt, track_shot
-from vidstyle.tracking.segment import (
-    matte,
-)
+from vidstyle.tracking.segment import matte
 from vidstyle.types import BoolMask, Frame, Mask, ObjectSelector, to_float
 
 MAX_MASK_SIDE_PX = 1920
