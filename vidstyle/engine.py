@@ -201,11 +201,7 @@ class Engine:
     def _select_styles(
         self, shown: list[int], shot: range, paintings: Mapping[int, ImageArray]
     ) -> Engine:
-        """Returns an engine with only the styles that a shot shows, or with a painting as style.
-
-        Args:
-            shown: the positions of those styles in `styles`.
-        """
+        """Returns an engine with only the styles at the positions `shown`, or with a painting."""
         if self.styles or not paintings:
             if len(shown) == len(self.styles):
                 return self

@@ -112,8 +112,7 @@ class FrameFinisher:
     def _finish(self, stylized: Frame, footage: _Input | None) -> Frame:
         """Returns the output frame for a stylized frame, whose image must not be modified.
 
-        Args:
-            footage: the frame's input, or None if `finish_all` has not decoded the input.
+        `footage` is None if `finish_all` has not decoded the input.
         """
         image = stylized.image
         if footage and not footage.paint:

@@ -29,8 +29,7 @@ def fit_color_map(image: torch.Tensor, target: torch.Tensor | ColorStatistics) -
     `target` (Pitié & Kokaram 2007, "The Linear Monge-Kantorovitch Linear Colour Mapping"). The
     eigenvalues of A are limited, so that noise is not amplified too much.
 
-    Both images are (1, 3, H, W) in [0, 1], and may differ in size. `target` may be the result of
-    `measure_colors` instead.
+    The images may differ in size. `target` may be the result of `measure_colors` instead.
     """
     mean, covariance = measure_colors(image)
     target_mean, target_covariance = target if isinstance(target, tuple) else measure_colors(target)
@@ -49,10 +48,7 @@ def apply_color_map(image: torch.Tensor, color_map: AffineColorMap) -> torch.Ten
 
 
 def match_colors(image: torch.Tensor, target: torch.Tensor) -> torch.Tensor:
-    """Returns `image` with the colour mean and covariance of `target`, clamped to [0, 1].
-
-    Both images are (1, 3, H, W) in [0, 1], and may differ in size.
-    """
+    """Returns `image` with the colour mean and covariance of `target`, clamped to [0, 1]."""
     return apply_color_map(image, fit_color_map(image, target)).clamp(0, 1)
 
 

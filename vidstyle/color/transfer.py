@@ -103,7 +103,6 @@ class ColorTransfer(Movable):
     are (1, 3, H, W) in [0, 1], of any size. The fit runs on the CPU.
 
     Args:
-        style: the style image.
         reference_frame: the unstylized frame that stands for the colours of the shot.
         preserve_skin: how much of their own colours skin and hair keep, in [0, 1].
 
@@ -146,7 +145,6 @@ class ColorTransfer(Movable):
         as far as `preserve_skin` says.
 
         Args:
-            image: an unstylized frame of the shot, (1, 3, H, W) in [0, 1].
             people: the masks of the image's people, of any size, or None to protect nobody.
             use_palette: whether colours move towards the palette. Turn this off to compare frames,
                 since the palette amplifies small differences.
@@ -241,10 +239,8 @@ class ShotColors(Movable):
     def draw_outlines(self, image: Tensor, outlines: Tensor, blend: StyleBlend) -> Tensor:
         """Darkens an image, (1, 3, H, W) in [0, 1], towards each style's darkest colour.
 
-        A soft style, which has no dark lines of its own, draws faint outlines or none.
-
-        Args:
-            outlines: the opacity of the lines, (1, 1, h, w) in [0, 1], of any size.
+        A soft style, which has no dark lines of its own, draws faint outlines or none. `outlines`
+        is the opacity of the lines, (1, 1, h, w) in [0, 1], of any size.
         """
         outlines = resize(outlines, size_of(image), "bilinear")
         versions = [
@@ -288,12 +284,8 @@ def inpaint_colors(content: Tensor, stylized: Tensor, mask: Tensor) -> Tensor:
     """Fills a region of a stylized image with the content image, corrected in colour.
 
     The correction is the mean residual, stylized − content, of nearby pixels that lie outside the
-    region and have a similar content colour.
-
-    Args:
-        content: the content image, (1, 3, H, W) in [0, 1].
-        stylized: the stylized image, (1, 3, H, W) in [0, 1].
-        mask: the region to fill, (1, 1, H, W) in [0, 1].
+    region and have a similar content colour. The images are (1, 3, H, W), and the `mask` of the
+    region (1, 1, H, W), all in [0, 1].
     """
     size = size_of(content)
     rows, columns = torch.meshgrid(

@@ -88,10 +88,8 @@ def is_camera_static(image: AnyArray, earlier: AnyArray, noise: float = 0.0) -> 
     static if most rows have texture that stands still. A caption covers too few rows for that, and
     a subject that the camera follows is narrow, and leaves nothing still at the sides.
 
-    Args:
-        image, earlier: the two frames, (h, w, 3) in [0, 255]. They need not be consecutive.
-        noise: the colour difference, in grey levels, that sensor noise can cause. More noise raises
-            the tolerances.
+    The frames need not be consecutive. `noise` is the colour difference, in grey levels, that
+    sensor noise can cause. More noise raises the tolerances.
     """
     frames = np.stack([image, earlier], dtype=np.float32)
     left, right = _measure_left_border(frames), _measure_left_border(frames[:, :, ::-1])
@@ -118,11 +116,7 @@ def is_camera_static(image: AnyArray, earlier: AnyArray, noise: float = 0.0) -> 
 
 
 def _measure_left_border(frames: FloatArray) -> int:
-    """Returns the width, in pixels, of a plain border with a straight edge, or 0 without one.
-
-    Args:
-        frames: frames that must all have the border, (N, h, w, 3) in [0, 255].
-    """
+    """Returns the width in pixels of a plain, straight border of all frames, (N, h, w, 3), or 0."""
     half = frames[:, :, : frames.shape[2] // 2 - _BORDER_BLUR_PX]
     is_scene = np.abs(half - half[:, :1, :1]).max(axis=3) > _BORDER_TOLERANCE
     width = int(np.argmax(is_scene.mean(axis=(0, 1)) > 0.5))

@@ -9,9 +9,7 @@ from vidstyle.ops.layers import replicate_border, to_convolution_layout
 class FrozenConvolution(torch.nn.Module):
     """A 3 × 3 convolution layer with replicate padding, whose weights get no gradient.
 
-    Args:
-        weight: the kernels, (C_out, C_in, 3, 3).
-        bias: the bias of each output channel, (C_out,), on the device of `weight`.
+    `weight` is (C_out, C_in, 3, 3), and `bias` is (C_out,) on the same device.
     """
 
     weight: torch.Tensor

@@ -64,9 +64,7 @@ def orientation_field(image: Tensor) -> Tensor:
 def contour_angles(image: Tensor, fallback: Tensor | None = None) -> Tensor:
     """Returns the angle of the normal to an image's contours, (1, 1, H, W), in radians from 0 to π.
 
-    Args:
-        image: the image whose `orientation_field` gives the angles.
-        fallback: a second image, whose contours prevail where `image` has no clear direction.
+    Where `image` has no clear direction, the contours of a second image, `fallback`, prevail.
     """
     field = orientation_field(image)
     if fallback is not None:

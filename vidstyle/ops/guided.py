@@ -62,7 +62,6 @@ def joint_bilateral_filter(
         guide: the image whose edges are kept, (1, K, H, W).
         offsets: the positions of the neighbours along each axis, in pixels, including 0.
         sigma: the standard deviation of the Gaussian that weights a difference in the guide.
-        passes: the number of times that the filter is applied.
     """
     height, width = size_of(guide)
     radius = max(map(abs, offsets))

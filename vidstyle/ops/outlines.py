@@ -53,10 +53,8 @@ def find_outlines(image: Tensor) -> Tensor:
     """Returns the opacity of the lines around an image's objects, (1, 1, h, w) in [0, 1].
 
     A line is a ridge of the gradient between two regions of different colours, smoothed along the
-    edge as in Kang, Lee & Chui 2007, "Coherent Line Drawing".
-
-    Args:
-        image: (1, 3, h, w) RGB in [0, 1]. A line is about two of these pixels wide.
+    edge as in Kang, Lee & Chui 2007, "Coherent Line Drawing". `image` is (1, 3, h, w) RGB in
+    [0, 1], and a line is about two of these pixels wide.
     """
     lab = convert_colors(image, "lab") * channel_values(_LAB_WEIGHTS, image.device)
     lightness = lab[:, :1]

@@ -30,11 +30,9 @@ class StyleBlend(NamedTuple):
         return weights.view(-1, 1, 1, 1).expand(-1, 1, *size_of(image))
 
     def split(self, mask: Tensor) -> list[tuple[Sequence[float], Tensor]]:
-        """Splits a mask, (1, 1, H, W), into regions that each have uniform style weights.
+        """Splits a mask, (1, 1, H, W), into pairs of uniform style weights and their region's mask.
 
-        Returns:
-            Pairs of style weights and a region's mask. A uniform blend gives a single pair. A
-            per-pixel blend gives a pair for each style that exceeds `MIN_STYLE_COVERAGE`.
+        A per-pixel blend gives a pair for each style that exceeds `MIN_STYLE_COVERAGE`.
         """
         if self.masks is None:
             return [(self.weights, mask)]

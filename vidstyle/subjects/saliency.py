@@ -98,13 +98,10 @@ class SaliencyEstimator:
             self._size = fit_size(self._size, _DRAFT_SIDE_PX)
 
     def estimate(self, frame: Tensor, people: People[Tensor]) -> Saliency:
-        """Returns the content weight map and the subject masks of a frame.
+        """Returns the maps of a frame before colour transfer, (1, 3, H, W) in [0, 1].
 
         If saliency is disabled or the content weight is 0, the weight map is uniform and the
         subject masks are 0.
-
-        Args:
-            frame: the frame before colour transfer, (1, 3, H, W) in [0, 1].
         """
         content_weight = self._settings.content_weight
         if not self._settings.keeps_subjects:
@@ -174,11 +171,8 @@ def _find_large_faces(faces: Tensor) -> Tensor:
 def saliency(activations: Tensor, energy: Tensor) -> Tensor:
     """Returns the saliency of each position, (1, 1, H, W) in [0.2, 10].
 
-    Saliency grows with the mean square of the activations at a position, relative to `energy`.
-
-    Args:
-        activations: the activations of a deep layer, (1, C, H, W).
-        energy: the layer's mean squared activation over a whole image, a scalar.
+    Saliency grows with the mean square of a deep layer's activations, (1, C, H, W), at a position,
+    relative to `energy`: that mean over a whole image.
     """
     local_energy = activations.square().mean(dim=1, keepdim=True)
     ratio = local_energy / energy.clamp_min(1e-12)

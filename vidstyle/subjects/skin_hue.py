@@ -22,10 +22,8 @@ def match_skin_hue(frame: Tensor) -> Tensor:
     """Returns a mask, (1, 1, H, W) in [0, 1], of the pixels in the colour of skin of any tone.
 
     Light and dark skin share their hue and saturation, but so do wood, sand and fur. Unlike
-    `find_people`, this mask is fast and steady enough to compare consecutive frames.
-
-    Args:
-        frame: an unstylized image, (1, 3, H, W) in [0, 1].
+    `find_people`, this mask is fast and steady enough to compare consecutive frames. `frame` is
+    unstylized, (1, 3, H, W) in [0, 1].
     """
     hue, saturation, value = convert_colors(frame.clamp(0, 1), "hsv").chunk(3, dim=1)
     saturation = saturation * value / (value + 0.1)  # that of nearly black pixels is noise

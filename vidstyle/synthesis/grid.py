@@ -33,12 +33,7 @@ class Poses(NamedTuple):
 
     @classmethod
     def along(cls, angles: Tensor, centers: Tensor) -> Poses:
-        """Returns poses at the given centres, each rotated by the local angle of a field.
-
-        Args:
-            angles: the angle at each pixel, (1, 1, H, W) in radians, which sets the `size`.
-            centers: the patch centres, (N, 2) integers as (row, column).
-        """
+        """Returns poses at `centers`, rotated by the local angle of a field, (1, 1, H, W)."""
         return cls(size_of(angles), centers, pick_values(angles, centers))
 
     @classmethod
@@ -58,10 +53,7 @@ class Poses(NamedTuple):
         """Selects a source pose for each target pose, and subtracts the target's angle.
 
         A patch that is cut at a returned pose and pasted upright has the direction of its target.
-
-        Args:
-            indices: for each of M targets, the index of the selected pose in `self`, (M,).
-            targets: the M poses at which the patches will be pasted.
+        `indices`, (M,), selects a pose of `self` for each of the M `targets`.
         """
         return Poses(self.size, self.centers[indices], self.angles[indices] - targets.angles)
 

@@ -94,7 +94,7 @@ def match_patches(
     search: PatchSearch,
     seed: int = 0,
 ) -> Tensor:
-    """Rebuilds an image from similar style patches, rotated along the given contours.
+    """Rebuilds an image from similar style patches, rotated along contours, without clamping.
 
     Args:
         image: the image to rebuild, (1, 3, H, W) in [0, 1].
@@ -104,14 +104,8 @@ def match_patches(
             the mask is 0, patches are not replaced.
         bonus_damping: the fraction that is taken off the bonus for rare style patches, which have
             the most contrast, (1, 1, H, W) in [0, 1].
-        style: the style from which patches are cut.
         style_weights: sampling weights for the style's patches, (1, 1, h, w) of any size.
         patch_size: the side of a patch at a style scale of 1, an even number of pixels.
-        search: the number of candidate patches, and their overlap in each pass.
-        seed: the seed of the random candidates and positions.
-
-    Returns:
-        The rebuilt image, (1, 3, H, W), not clamped.
     """
     shape = _Shape(max(2 * round(style.scale * patch_size / 2), _MIN_PATCH_PX), patch_size)
     generator = torch.Generator().manual_seed(seed)

@@ -50,10 +50,8 @@ Weaker strokes on busy content spare eyes and text."""
 def measure_flatness(image: Tensor, detail_px: float) -> Tensor:
     """Returns how flat an image, (1, 3, H, W), is at each pixel: (1, 1, H, W) in (0, 1].
 
-    Flat surfaces can take strokes, and get 1. Detail of `_BUSY_CONTRAST` gets one half.
-
-    Args:
-        detail_px: the size, in pixels, of the detail, and of the window in which it is measured.
+    Flat surfaces can take strokes, and get 1. Detail of `_BUSY_CONTRAST` gets one half. `detail_px`
+    is the size, in pixels, of the detail, and of the window in which it is measured.
     """
     luminance = mean_channel(image)
     variance = blur((luminance - blur(luminance, detail_px)).square(), detail_px).clamp_min(0)
@@ -66,7 +64,6 @@ class StrokeSampler:
     Args:
         style: the style image, (1, 3, h, w) in [0, 1], already scaled for images of `size`.
         size: the size of the images that get the strokes, (height, width).
-        seed: the seed of the random candidates and offsets.
         rotates: whether to prefer patches with a clear direction, and rotate them along contours.
     """
 

@@ -128,8 +128,7 @@ def estimate_flows(
 ) -> Iterator[Flow]:
     """Yields the flow from a frame into an earlier frame, and then back, each (h, w, 2) in pixels.
 
-    Args:
-        other_index, other_image: the `Frame.index` and the `FrameContent.image` of the other frame.
+    The earlier frame is given by its `Frame.index` and its `FrameContent.image`.
     """
 
     @timed("optical flow")

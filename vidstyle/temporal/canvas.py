@@ -75,11 +75,9 @@ class Canvas(NamedTuple):
     def create(
         cls, image: Tensor, content: FrameContent, people: People[Tensor], is_painted: bool
     ) -> Canvas:
-        """Returns the canvas of a frame that has just been stylized.
+        """Returns the canvas of a newly stylized frame, (1, 3, H, W) in grey levels.
 
-        Args:
-            image: the stylized frame in grey levels, (1, 3, H, W), in the dtype of the canvas.
-            is_painted: whether the shot has paintings.
+        The canvas has the dtype of `image`. `is_painted` says whether the shot has paintings.
         """
         # People in a painting never restart, so no blend of strokes weakens their coarse band.
         variances = measure_variance(image, people.skin * (not is_painted))

@@ -43,11 +43,7 @@ more, old text shows through. With less, a moving subject looks like a photograp
 
 
 def extract_detail(image: Tensor, gain: float, working_size: Size) -> Tensor:
-    """Returns the high-pass filtered luma of an RGB image, (1, 3, H, W), as a detail.
-
-    Args:
-        gain: the factor by which the high frequencies are amplified.
-    """
+    """Returns the high-pass filtered luma of an RGB image, amplified by `gain`, as a detail."""
     luma = to_luma(image)
     base = _low_pass(luma, working_size)
     return add_weighted(luma, gain / 2, base, -gain / 2, 128)
@@ -56,15 +52,13 @@ def extract_detail(image: Tensor, gain: float, working_size: Size) -> Tensor:
 def detail_change_mask(
     detail: Tensor, other: Tensor, working_size: Size, tolerance: float
 ) -> Tensor:
-    """Returns a mask of the edges that only one of two images has.
+    """Returns a mask of the edges that only one of two aligned details has.
 
     Each pixel is compared with the range of its 3 × 3 neighbours in the other image, which forgives
     small errors of the flow (Karis 2014, "High Quality Temporal Supersampling").
 
-    Args:
-        detail, other: the high-pass filtered luma of two aligned images.
-        tolerance: the largest difference that is ignored, such as noise, in 8-bit grey levels. The
-            mask saturates at twice this difference.
+    `tolerance` is the largest difference that is ignored, such as noise, in 8-bit grey levels. The
+    mask saturates at twice this difference.
     """
     change = torch.maximum(_distance_from_range(detail, other), _distance_from_range(other, detail))
     radius = math.ceil(size_of(detail)[0] / working_size[0] / 2)
@@ -76,12 +70,9 @@ def detail_change_mask(
 def restore_thin_edges(image: Tensor, detail: Tensor, region: Tensor) -> Tensor:
     """Copies strong content edges that vanish at the working resolution into a stylized image.
 
-    This keeps subtitles legible in frames that are much larger than the working resolution.
-
-    Args:
-        image: the stylized image, (1, 3, H, W). The result has this shape and dtype.
-        detail: the high-pass filtered luma of the content image.
-        region: positive where the result is needed, (1, 1, h, w).
+    This keeps subtitles legible in frames that are much larger than the working resolution. The
+    result has the shape and dtype of `image`, (1, 3, H, W). It is needed only where the mask
+    `region` is positive.
     """
     visible = resample(resample(detail, size_of(region)), size_of(detail))
     mask = detail_change_mask(detail, visible, size_of(region), _THIN_EDGE_GREY_LEVELS)

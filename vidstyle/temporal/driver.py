@@ -108,8 +108,7 @@ def stylize_shot(
 ) -> Generator[StylizedFrame]:
     """Lazily stylizes the frames of one shot. Black frames at the start are passed through.
 
-    Args:
-        scan: the result of `scan_shot` for the whole shot.
+    `scan` is the result of `scan_shot` for the whole shot.
 
     Raises:
         UsageError: a side of the frames is shorter than `MIN_SIDE_PX`.
@@ -160,13 +159,9 @@ def stylize_shot(
 def _replay_shot(
     frames: Iterable[Frame], stop: int, scan: ShotScan, context: ShotContext
 ) -> ShotState:
-    """Measures a shot up to the frame with index `stop`, without stylizing anything.
+    """Measures a shot from its start up to the frame with index `stop`, without stylizing anything.
 
-    Args:
-        frames: the shot's frames from its start.
-
-    Returns:
-        The state that a sequential run has before that frame, except for the noise.
+    The result is the state that a sequential run has before that frame, except for the noise.
     """
     normalized = normalize_frames(frames, scan, context.paintings)
     normalized = dropwhile(lambda frame: frame.is_black, normalized)
@@ -249,11 +244,7 @@ def _add_keyframes(
 def _render_intervals(
     planned: Iterable[_Planned], state: PropagationState | None, optimizer: FrameOptimizer
 ) -> Iterator[StylizedFrame]:
-    """Stylizes the frames of each interval on this thread, and yields them rendered by a pool.
-
-    Args:
-        state: the state before the intervals. None at the start of a shot.
-    """
+    """Stylizes the frames of each interval on this thread, and yields them rendered by a pool."""
     for interval, keyframe in planned:
         with closing(_stylize_interval(interval, keyframe, state, optimizer)) as frames:
             rendered = optimizer.context.map_ahead(_render, frames, _RENDERED_AHEAD_FRAMES)
@@ -271,10 +262,8 @@ def _stylize_interval(
 ) -> Generator[_Unrendered]:
     """Stylizes an interval, and yields the frames of `interval.shown`.
 
-    Black and repeated frames reuse the latest canvas, and its rendering.
-
-    Args:
-        state: the state after the previous interval. None at the start of a shot.
+    Black and repeated frames reuse the latest canvas, and its rendering. `state` is the state after
+    the previous interval, or None at the start of a shot.
     """
     last, settings = interval.frames[-1], optimizer.context.settings
     device = optimizer.context.device

@@ -65,11 +65,7 @@ class _Estimate(NamedTuple):
 
 
 class NewPeopleFinder:
-    """Finds people in the consecutive frames of one keyframe interval.
-
-    Args:
-        expected: the people of the keyframe that ends the interval.
-    """
+    """Finds people frame by frame in one interval, whose keyframe has the `expected` people."""
 
     def __init__(self, search: PeopleSearch, expected: People[Tensor]) -> None:
         self._search = search
@@ -82,9 +78,8 @@ class NewPeopleFinder:
     ) -> tuple[People[Tensor], Tensor]:
         """Finds the people in a frame's new pixels.
 
-        Args:
-            warped: the `Canvas.people` of the frame's warm start.
-            new: the pixels that get new strokes.
+        `warped` are the `Canvas.people` of the frame's warm start, and the mask `new` holds the
+        pixels that get new strokes.
 
         Returns:
             The masks of the people, and the `find_missed_hair` that needs new strokes too. The
@@ -172,11 +167,7 @@ def _fill_highlights(hue: Tensor) -> Tensor:
 
 
 def _follow_hair(image: Tensor, hair: Tensor, trust: Tensor) -> Tensor:
-    """Fits the outline of a rough mask of hair to the colours of a frame.
-
-    Args:
-        trust: the pixels in which `hair` is reliable.
-    """
+    """Fits a rough mask of hair, which is reliable within `trust`, to the colours of a frame."""
     if is_blank(hair):
         return hair
     spread = spread_hair(hair, to_unit_range(image), trust.clamp_min(_MIN_TRUST))

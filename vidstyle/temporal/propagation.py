@@ -239,9 +239,6 @@ def _select_warped_pixels(
 
     The keyframes in the blend undo a part of all earlier steps. Where no keyframe is blended in,
     the steps of consecutive frames would add up to scribbles, so such pixels get no change.
-
-    Args:
-        references: `keyframes`, and then the warped previous frame.
     """
     if scope == "new pixels":
         return torch.zeros_like(references[0].confidence)

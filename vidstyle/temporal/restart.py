@@ -52,13 +52,9 @@ def surround_mask(people: People[Tensor]) -> Tensor:
 
 
 def find_traces(warped: Canvas, content: FrameContent) -> Tensor:
-    """Returns the surroundings of the edges that have faded or left.
+    """Returns the surroundings of the edges that have faded or left since the `warped` keyframe.
 
     The outline and the halo of an edge lie on ground that has not changed, and so would stay.
-
-    Args:
-        warped: the previous keyframe, warped to the current keyframe.
-        content: the content of the current keyframe.
     """
     before = _measure_slope(warped.descriptor)
     after = grow_mask(_measure_slope(content.descriptor), _FLOW_ERROR_PX)

@@ -35,9 +35,7 @@ squared 8-bit grey levels. The offset keeps rounding errors in flat regions from
 def measure_variance(image: Tensor, skin: Tensor) -> Tensor:
     """Returns the local variance of the fine and coarse bands, (1, 2, h, w) in grey levels².
 
-    Args:
-        image: an RGB image, (1, 3, H, W).
-        skin: a mask, (1, 1, h, w), outside which the coarse band's variance is 0.
+    `image` is RGB, (1, 3, H, W). Outside the mask `skin`, the coarse band's variance is 0.
     """
     bands = _extract_bands(image, not is_blank(skin))
     fine, *coarse = (pool(band.square_(), size_of(skin)) for band in bands)
@@ -47,11 +45,8 @@ def measure_variance(image: Tensor, skin: Tensor) -> Tensor:
 def restore_variance(image: Tensor, target: Tensor) -> Tensor:
     """Amplifies each luma band of an image where the band's local variance is below a target.
 
-    The amplitude is never reduced, and is raised by at most `_MAX_GAIN`.
-
-    Args:
-        image: an RGB image, (1, 3, H, W). The result has this shape and dtype.
-        target: the variances to reach, (1, 2, h, w), from `measure_variance`.
+    The amplitude is never reduced, and is raised by at most `_MAX_GAIN`. `target` is a result of
+    `measure_variance`. The result has the shape and dtype of the RGB image, (1, 3, H, W).
     """
     bands = _extract_bands(image, not is_blank(target[:, 1]))
     for band, recorded, flat in zip(bands, target.chunk(2, dim=1), _FLAT_VARIANCES, strict=False):

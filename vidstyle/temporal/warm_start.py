@@ -58,7 +58,6 @@ def warp_reference(
     where that motion matches, so that passing objects do not drag the background's strokes along.
 
     Args:
-        frame: the current frame.
         flow: the flow from `frame` into `canvas`, as an array.
         validity: the `Keyframe.validity` mask if `canvas` is a keyframe. The warped
             mask multiplies the confidence.
@@ -115,10 +114,7 @@ def blend_references(references: Sequence[Reference]) -> tuple[Canvas, Tensor]:
 def measure_support(keyframes: Sequence[Reference], references: Sequence[Reference]) -> Tensor:
     """Returns how well the keyframes match a frame, relative to all references, and at most 1.
 
-    The result is 0 where only the previous frame matches the current frame.
-
-    Args:
-        references: all references of the blend, including `keyframes`.
+    `references` include the `keyframes`. The result is 0 where only the previous frame matches.
     """
     keyframe_trust, blend_trust = (
         reduce(torch.add, (item.pixel_weights for item in group))
