@@ -79,10 +79,8 @@ class _StyleColors:
     def __init__(self, style: Tensor) -> None:
         self.statistics, self.luminance = measure_colors(style), float(style.mean())
         self.gamut, self.full_gamut = Gamut(style), Gamut(style, outlier_fraction=0.0)
-        self.samples, self.thumbnail = (
-            _sample_colors(style).clone(),
-            _thumbnail_pixels(style).clone(),
-        )
+        self.samples = _sample_colors(style).clone()
+        self.thumbnail = _thumbnail_pixels(style).clone()
         self.black_point, self.ink = _black_point(style), _find_ink(style)
 
 

@@ -217,9 +217,8 @@ def _stabilize_flow(
     )
     # A flow that follows noise matches slightly better than the true motion, but not twice as well.
     is_subject = camera_error > 2 * flow_error + _ROUNDING_ERROR
-    keeps_flow: AnyArray = np.maximum(
-        view_array(fill_outlines(view_tensor(is_subject))), is_textured
-    )
+    subjects = view_array(fill_outlines(view_tensor(is_subject)))
+    keeps_flow: AnyArray = np.maximum(subjects, is_textured)
     weight = cv2.blur(keeps_flow, (_WINDOW_PX, _WINDOW_PX))
     return camera + weight[..., None] * (flow - camera)
 

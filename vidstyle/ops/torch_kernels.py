@@ -340,12 +340,8 @@ def add_weighted(
     offset: float = 0,
     as_float: bool = False,
 ) -> Tensor:
-    total = (
-        first.to(torch.float32, copy=True)
-        .mul_(weight)
-        .add_(second, alpha=second_weight)
-        .add_(offset)
-    )
+    total = first.to(torch.float32, copy=True).mul_(weight)
+    total.add_(second, alpha=second_weight).add_(offset)
     return total if as_float else _cast(total, first.dtype)
 
 

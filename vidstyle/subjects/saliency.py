@@ -72,12 +72,8 @@ class Saliency(NamedTuple):
 
     def transform(self, function: Callable[[Tensor], Tensor]) -> Saliency:
         """Returns the maps after a function, such as a crop, has been applied to each map."""
-        return Saliency(
-            function(self.content_weight),
-            function(self.protection),
-            function(self.spared),
-            self.people.transform(function),
-        )
+        weight, protection, spared = map(function, self[:3])
+        return Saliency(weight, protection, spared, self.people.transform(function))
 
 
 class SaliencyEstimator:
@@ -134,10 +130,8 @@ class SaliencyEstimator:
         """Returns the saliency of objects, (1, 1, n, m) in [0.2, 10], from VGG's last layer."""
         reference = self._reference_activations
         # A first frame is usually the reference frame, whose activations are needed anyway.
-        shrunk = to_unit_range(
-            resample(to_pixels(frame, torch.uint8), size_of(self._reference_frame))
-        )
-        is_reference = torch.equal(shrunk, self._reference_frame)
+        shrunk = resample(to_pixels(frame, torch.uint8), size_of(self._reference_frame))
+        is_reference = torch.equal(to_unit_range(shrunk), self._reference_frame)
         activations = reference if is_reference else self._extract(frame)
         return saliency(activations, reference.square().mean())
 

@@ -67,9 +67,8 @@ class Poses(NamedTuple):
         """
         y_scale, x_scale = np.divide(size_of(texture.pixels), self.size)
         angles = self.angles
-        poses = torch.column_stack(
-            [self.centers, angles.cos(), angles.sin(), torch.ones_like(angles)]
-        )
+        ones = torch.ones_like(angles)
+        poses = torch.column_stack([self.centers, angles.cos(), angles.sin(), ones])
         positions = poses @ _build_basis(side, spacing, x_scale, y_scale, angles.device)
         return sample_texture(positions.view(-1, side**2, 2), texture)
 
@@ -99,9 +98,8 @@ class PatchGrid:
         self.indices = list_needed(covered.flatten())
         centers = torch.cartesian_prod(rows, columns)
         if jitter is not None:
-            centers = torch.stack(
-                [*map(torch.clamp_max, (centers + jitter).T, size, strict=True)], dim=1
-            )
+            coordinates = map(torch.clamp_max, (centers + jitter).T, size, strict=True)
+            centers = torch.stack([*coordinates], dim=1)
         self.poses = Poses.along(angles, centers[self.indices])
         self._stride = stride
 

@@ -27,10 +27,7 @@ from vidstyle.types import FloatArray, Flow, Frame, ImageUint8, Size
 
 
 class FrameContent(NamedTuple):
-    """The unstylized content of a frame, in the forms that flow estimation and comparisons need.
-
-    All images cover only the active area, the part of the frame between the letterbox bars.
-    """
+    """A frame's unstylized active area, in the forms that flow estimation and comparisons need."""
 
     image: Tensor
     """The frame at the working resolution, (1, 3, h, w) uint8. The flow is estimated on this image,
@@ -52,10 +49,7 @@ class FrameContent(NamedTuple):
 
 
 class FrameAnalysis(NamedTuple):
-    """A frame with all that is measured before stylization, on the CPU.
-
-    All images cover only the active area, the part of the frame between the letterbox bars.
-    """
+    """A frame's active area with all that is measured before stylization, on the CPU."""
 
     source: NormalizedFrame
     """The input frame without its letterbox and illumination gain, which is what gets stylized."""
@@ -69,7 +63,6 @@ class FrameAnalysis(NamedTuple):
     """A finished stylization of this frame, (H, W, 3), painted by the user or computed
     elsewhere. None for a frame that has to be stylized."""
     content: FrameContent
-    """The frame's unstylized content, for flow estimation and for comparisons between frames."""
     has_changed: bool
     """Whether the frame has new content. A repeated or black frame has none, and shares the
     previous frame's `content`."""

@@ -136,9 +136,8 @@ def stylize_interval(
     with closing(references):
         for frame, keyframes in islice(references, len(frames) - is_independent):
             previous = stylize_frame(frame, previous, keyframes, optimizer, people_finder, scope)
-            if (
-                frame.analysis is frames[-1]
-            ):  # repeated frames may follow, and would keep a faint trace
+            # Repeated frames may follow the last frame, and would keep a faint trace.
+            if frame.analysis is frames[-1]:
                 previous = previous.blend(end.canvas, end.traces)
             yield frame, previous
     if is_independent:
