@@ -2,6 +2,8 @@
 
 import ast
 import inspect
+from annotationlib import Format
+from functools import partial
 from importlib import import_module
 from pathlib import Path
 
@@ -121,9 +123,11 @@ def run_both(simulator, function, *arguments):
 
 def test_every_primitive_has_a_torch_kernel_with_its_arguments_and_a_test():
     assert {name for name, _, _ in CASES} | COMPARED_BELOW == PRIMITIVES.keys()
+    # Some modules import `Tensor` only for the type checker.
+    signature = partial(inspect.signature, annotation_format=Format.STRING)
     for name, function in PRIMITIVES.items():
         first, second = (
-            [(x.name, x.default) for x in inspect.signature(kernel).parameters.values()]
+            [(x.name, x.default) for x in signature(kernel).parameters.values()]
             for kernel in (function, getattr(torch_kernels, name))
         )
         assert first == second
