@@ -71,12 +71,7 @@ class Parser(argparse.ArgumentParser):
 
 
 def build_parser(full_help: bool = False) -> argparse.ArgumentParser:
-    """Builds the argument parser of the `vidstyle` command.
-
-    Args:
-        full_help: whether the help lists every flag. By default, the help lists only the most
-            common settings. The parser accepts all flags either way.
-    """
+    """Builds the parser of all flags. Without `full_help`, its help lists only the common ones."""
     parser = Parser(
         "vidstyle",
         usage="vidstyle INPUT STYLE [STYLE ...] -o OUTPUT [options]",

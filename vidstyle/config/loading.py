@@ -34,11 +34,7 @@ def presets() -> list[str]:
 
 
 def preset_file(name: PathLike) -> Path:
-    """Returns the TOML file for a preset's name (`draft`) or a file's path (`custom.toml`).
-
-    Raises:
-        UsageError: there is no such preset or file.
-    """
+    """Returns the TOML file for a preset's name (`draft`) or a file's path (`custom.toml`)."""
     path = to_path(name, "--preset")
     if expand_path(name) in presets():  # `./draft` is a file
         return _PRESET_DIRECTORY / f"{path}.toml"
@@ -113,11 +109,7 @@ _REQUIREMENTS = {
 
 
 def describe_error(error: ValidationError, spell: Callable[[str], str]) -> str:
-    """Describes the first validation error: `--size: must be an integer, not 'big'`.
-
-    Args:
-        spell: a function that turns a setting's keyword into the name that the message uses.
-    """
+    """Describes the first error, with `spell(keyword)` as its name: `--size: must be …`."""
     first = error.errors()[0]
     name = spell(str(first["loc"][0]))
     context = first.get("ctx", {})

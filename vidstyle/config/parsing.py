@@ -38,14 +38,11 @@ def _check_no_boolean(info: FlagInfo, value: object, name: str) -> None:
 
 
 def parse_values(keywords: Mapping[str, Any], directory: Path | None = None) -> dict[str, Any]:
-    """Parses and validates the values of settings, and returns the values by keyword.
+    """Returns the parsed values of settings by keyword. Raises UsageError if one is invalid.
 
     Args:
         directory: the directory of the settings file that has the values, if any. Paths are then
             relative to the directory, and errors name keys instead of flags.
-
-    Raises:
-        UsageError: a keyword is unknown, or a value is invalid.
     """
     values = dict(keywords)
     torch = sys.modules.get("torch")  # importing torch would take seconds

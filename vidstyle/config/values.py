@@ -64,11 +64,7 @@ class Position:
 
     @classmethod
     def parse(cls, value: object) -> Self:
-        """Parses seconds (`12.5` or `12.5s`), `[HH:]MM:SS.mmm`, or a frame number (`48f`).
-
-        Raises:
-            ValueError: the value has none of these formats.
-        """
+        """Parses seconds (`12.5` or `12.5s`), `[HH:]MM:SS.mmm`, or a frame number (`48f`)."""
         text = str(value)
         if re.fullmatch(r"[0-9]{1,12}f", text):
             return cls(frames=int(text[:-1]))

@@ -166,7 +166,7 @@ def needs_conversion(primaries: int, transfer: int) -> bool:
 
 
 def to_srgb(image: ImageArray, primaries: int, transfer: int) -> ImageArray:
-    """Converts a wide-gamut, HDR or linear video frame to sRGB. Other frames are not changed.
+    """Converts a frame to sRGB, if FFmpeg's codes of its colours mean wide gamut, HDR or linear.
 
     HDR is tone-mapped without changing hues, and out-of-gamut colours are clipped. The shape, the
     dtype and alpha are kept. (swscale could do this too, but it builds a slow 3D lookup table for
@@ -174,8 +174,6 @@ def to_srgb(image: ImageArray, primaries: int, transfer: int) -> ImageArray:
 
     Args:
         image: full-range RGB code values from `to_rgb`, (H, W, 3 or 4) uint8 or uint16.
-        primaries: FFmpeg's code of the video's colour primaries.
-        transfer: FFmpeg's code of the video's transfer function.
     """
     is_hdr = transfer in (PQ, HLG)
     if is_hdr and primaries == ColorPrimaries.UNSPECIFIED:

@@ -25,13 +25,9 @@ _FFMPEG_LOG_LOCK = threading.RLock()
 
 @contextmanager
 def capture_ffmpeg_log(level: int) -> Iterator[list[tuple[int, str, str]]]:
-    """Captures FFmpeg's log, from all threads, for the duration of a `with` block.
+    """Yields a list that receives FFmpeg's log from all threads, as (level, origin, message).
 
-    Args:
-        level: the least severe level to capture, such as `av.logging.ERROR`.
-
-    Yields:
-        A list that receives the log entries as (level, origin, message).
+    `level` is the least severe level to capture, such as `av.logging.ERROR`.
     """
     with _FFMPEG_LOG_LOCK, av.logging.Capture(local=False) as entries:
         previous_level, skips_repeats = av.logging.get_level(), av.logging.get_skip_repeated()

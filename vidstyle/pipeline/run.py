@@ -148,11 +148,7 @@ def run_job(
 
 
 def _complete_chunks(inputs: JobInputs, plan: Plan, progress: Progress) -> None:
-    """Stylizes and encodes on this machine the chunks that a job lacks, and verifies all.
-
-    Raises:
-        WorkspaceError: the workspace cannot be written, or a file in the workspace is damaged.
-    """
+    """Stylizes and encodes on this machine the chunks that a job lacks, and verifies all."""
     from vidstyle.pipeline.chunks.encoder import ChunkEncoder
     from vidstyle.pipeline.job.tracked_masks import track_masks
     from vidstyle.pipeline.segments import stylize_shots

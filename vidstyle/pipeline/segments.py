@@ -162,11 +162,7 @@ def _stylize(
     frames: Iterator[Frame],
     bounds: SegmentBounds = WHOLE_SHOT,
 ) -> Generator[StylizedFrame]:
-    """Lazily stylizes frames of a segment, with the colour transfer of the segment's whole shot.
-
-    Args:
-        bounds: the checkpoint or the stylized frame from which `frames` go on, if any.
-    """
+    """Lazily stylizes frames of a segment, with the colour transfer of the segment's whole shot."""
     scan = segment.scan
     if segment.frames != scan.frames or bounds.start is not None:
         bounds = bounds._replace(shot_frames=_decode(inputs, scan.frames))

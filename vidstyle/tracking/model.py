@@ -75,10 +75,7 @@ def _load_model(device: torch.device, side: int) -> Sam2VideoModel:
 
 @contextmanager
 def open_pretrained(name: str, repository: str, revision: str) -> Iterator[Path]:
-    """Downloads a model on first use, and yields the directory from which the block loads it.
-
-    Args:
-        name: what error messages call the model.
+    """Downloads the model that errors call `name`, and yields the directory to load it from.
 
     Raises:
         UsageError: Transformers is not installed.

@@ -2,6 +2,7 @@
 
 The results are *coarse masks*: boolean arrays, (h, w), at the reduced size that `coarse_size`
 returns. `matte` upsamples a coarse mask to a soft alpha matte at the image's size.
+An `image` is RGB, (H, W, 3) uint8.
 """
 
 from collections.abc import Sequence
@@ -64,15 +65,11 @@ class Point(NamedTuple):
 def segment(
     image: ImageUint8, points: Sequence[Point], device: torch.device, mask: Mask | None = None
 ) -> BoolMask:
-    """Segments the object that includes the positive points and excludes the negative points.
+    """Returns the coarse mask of the object with the positive points, and without the negative.
 
     Args:
-        image: an RGB image, (H, W, 3) uint8.
         mask: an earlier estimate of the object for the points to correct, (h, w) in [0, 1], of any
             size.
-
-    Returns:
-        The object's boolean mask, at the image's `coarse_size`.
     """
     candidates = _predict(image, points, device, mask)
     # One point can mean a part or the whole. The model's own score often prefers a part.
@@ -117,16 +114,12 @@ def segment_detection(image: ImageUint8, box: Sequence[float], device: torch.dev
 
 
 def refine_mask(image: ImageUint8, rough_mask: Mask, device: torch.device) -> BoolMask:
-    """Fits each connected region of a rough mask to the outline of the region's object.
+    """Returns a coarse mask in which each connected region of a rough mask fits its object.
 
     A region that does not outline an object, such as one half of the image, is kept as it is.
 
     Args:
-        image: an RGB image, (H, W, 3) uint8.
         rough_mask: a mask, (h, w) in [0, 1], of any size, which is thresholded at 0.5.
-
-    Returns:
-        The refined boolean mask, at the image's `coarse_size`.
     """
     rough = to_coarse_mask(rough_mask - 0.5, size_of(image))
     if is_background(rough):

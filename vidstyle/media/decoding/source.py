@@ -105,11 +105,7 @@ def open_source(path: Path, settings: SourceSettings = _WHOLE_INPUT) -> Source:
 
 
 def read_input_size(path: Path) -> Size:
-    """Reads the (height, width) of any input from its first header, without any rotation.
-
-    Raises:
-        UsageError, MediaError: the input is missing, cannot be read, or is too large.
-    """
+    """Reads the (height, width) of any input from its first header, without any rotation."""
     if input_kind(path) == "video" and path.suffix.lower() not in READABLE_SUFFIXES:
         return probe_video(path).size
     return read_image_size(next(iter(_list_frame_files(path).values())))
@@ -491,7 +487,6 @@ def choose_render_format(
 
     Args:
         is_still: whether the input is a photo, which is always stylized at the output's size.
-        has_paintings: whether the user has paintings.
         bit_depth: the most bits per channel that the stylized frames need.
     """
     size = output_size = find_output_size(input_size, settings)
@@ -516,12 +511,7 @@ def fill_transparent_pixels(image: ImageArray) -> ImageArray:
 
 
 def check_init_image(settings: Settings) -> None:
-    """Checks the initial image, if `settings.init` is a path.
-
-    Raises:
-        UsageError: the path does not name a still image.
-        MediaError: the image's header cannot be read.
-    """
+    """Raises UsageError or MediaError if `settings.init` is a path, but no readable still image."""
     path = settings.init_image
     if path is None:
         return

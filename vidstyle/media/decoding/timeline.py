@@ -16,6 +16,9 @@ from vidstyle.config.sections import SourceSettings
 from vidstyle.config.values import Position, ShotEntry
 from vidstyle.errors import UsageError
 
+type FrameTimes = Sequence[Fraction]
+"""The start time of every frame, followed by the end of the last frame, in seconds."""
+
 AUDIO_PRIMING_SECONDS = Fraction(1, 20)
 """Duration of the audio that is kept before time 0, as pre-roll for the audio decoder."""
 _TIMESTAMP_TOLERANCE_SECONDS = Fraction(1, 1000)
@@ -37,29 +40,20 @@ _MAX_ADDED_FRAMES = 1_000_000
 
 
 class TimelineEntry(NamedTuple):
-    """A frame of the output: the interval in which the frame is shown, and its source frame.
-
-    Attributes:
-        start: the start of the interval, in seconds of the input's clock.
-        end: the end of the interval, in seconds of the input's clock.
-        number: the zero-based position of the source frame in the whole input.
-    """
+    """A frame of the output, shown from `start` to `end`, in seconds of the input's clock."""
 
     start: Fraction
     end: Fraction
     number: int
+    """The zero-based position of the source frame in the whole input."""
 
 
 def build_timeline(
-    times: Sequence[Fraction], rate: Fraction, settings: SourceSettings
+    times: FrameTimes, rate: Fraction, settings: SourceSettings
 ) -> list[TimelineEntry]:
-    """Returns the timeline of an input, trimmed to `start` and `end`.
+    """Returns the timeline of an input of a nominal `rate`, trimmed to `start` and `end`.
 
     The timeline is empty if the range contains no frame.
-
-    Args:
-        times: the start time of every frame, followed by the end of the last frame, in seconds.
-        rate: the input's nominal frames per second.
     """
     start = _to_seconds(settings.start, times) if settings.start else times[0]
     end = _to_seconds(settings.end, times) if settings.end else times[-1]
@@ -75,13 +69,12 @@ def build_timeline(
 
 
 def measure_audio_overhang(
-    audio: tuple[Fraction, Fraction], times: Sequence[Fraction], settings: SourceSettings
+    audio: tuple[Fraction, Fraction], times: FrameTimes, settings: SourceSettings
 ) -> tuple[Fraction, Fraction]:
     """Returns the seconds of audio before the first frame and after the last that are not trimmed.
 
     Args:
         audio: the start and the end of the input's audio, in seconds.
-        times: the start time of every frame, followed by the end of the last frame, in seconds.
     """
     start, end = audio
     if settings.start:
@@ -92,11 +85,8 @@ def measure_audio_overhang(
     return lead if lead > AUDIO_PRIMING_SECONDS else Fraction(0), max(tail, Fraction(0))
 
 
-def cut_numbers(times: Sequence[Fraction], settings: SourceSettings) -> list[int]:
+def cut_numbers(times: FrameTimes, settings: SourceSettings) -> list[int]:
     """Returns the zero-based number of the first frame after each cut in `cuts`, ascending.
-
-    Args:
-        times: the start time of every frame, followed by the end of the last frame, in seconds.
 
     Raises:
         UsageError: a cut lies after the start of the last frame.
@@ -116,11 +106,8 @@ def cut_numbers(times: Sequence[Fraction], settings: SourceSettings) -> list[int
     return sorted(numbers)
 
 
-def locate_shot_entries(times: Sequence[Fraction], entries: Sequence[ShotEntry]) -> list[int]:
+def locate_shot_entries(times: FrameTimes, entries: Sequence[ShotEntry]) -> list[int]:
     """Returns the zero-based number of the frame that each entry of `shots` names.
-
-    Args:
-        times: the start time of every frame, followed by the end of the last frame, in seconds.
 
     Raises:
         UsageError: a position lies beyond the input.
@@ -136,7 +123,7 @@ def locate_shot_entries(times: Sequence[Fraction], entries: Sequence[ShotEntry])
     return [min(bisect_left(times, time), last) for time in seconds]
 
 
-def _to_seconds(position: Position, times: Sequence[Fraction]) -> Fraction:
+def _to_seconds(position: Position, times: FrameTimes) -> Fraction:
     """Converts a position to seconds. A frame number beyond the input gives the input's end."""
     if position.frames is None:
         return position.seconds
@@ -181,13 +168,12 @@ def exact_rate(fps: float) -> Fraction:
     return Fraction(fps).limit_denominator(100_000)
 
 
-def has_variable_rate(times: Sequence[Fraction], rate: Fraction) -> bool:
+def has_variable_rate(times: FrameTimes, rate: Fraction) -> bool:
     """Returns whether playing frames at a constant rate would shift any by more than jitter.
 
     Jitter is an offset of up to one frame or `_MAX_JITTER_SECONDS`, whichever is shorter.
 
     Args:
-        times: the start time of every frame, followed by the end of the last frame, in seconds.
         rate: the nominal frames per second, which may be the mean of a variable rate.
     """
     tolerance = min(1 / rate, _MAX_JITTER_SECONDS)

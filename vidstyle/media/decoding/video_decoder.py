@@ -510,11 +510,7 @@ def _translate_errors(path: Path) -> Iterator[None]:
 
 @contextmanager
 def open_video(path: Path) -> Iterator[tuple[InputContainer, VideoStream]]:
-    """Opens a file, and yields its container and main video stream.
-
-    Raises:
-        MediaError: FFmpeg cannot read the file, or the file has no decodable video stream.
-    """
+    """Yields a file's container and main video stream. Raises MediaError if either is unusable."""
     options = {"protocol_whitelist": "file", "format_whitelist": _ALLOWED_DEMUXERS}
     with _translate_errors(path):  # without "file:", a colon in the name would start a protocol
         container = av.open(f"file:{path}", options=options)

@@ -155,12 +155,9 @@ def check_output_size(path: Path, size: Size, source: Path) -> None:
 
 
 def check_output(path: Path, settings: EncodeSettings, overwrite: bool, info: MediaInfo) -> None:
-    """Checks that the frames of a source can be written to the output `path`.
+    """Checks that the frames of the source that `info` describes can be written to `path`.
 
     Logs a warning that names the parts of the source, such as audio, that the output will lack.
-
-    Args:
-        info: the properties of the source.
 
     Raises:
         UsageError: the output exists and `overwrite` is false, the output's directory is not
@@ -331,9 +328,6 @@ def join_chunks(
             after the audio is copied, and before a video gets its final name.
         names: the names of the frames in an image sequence. By default, those of `files`.
         overwrite: whether to replace existing files.
-
-    Raises:
-        MediaError: the output cannot be written.
     """
     targets = [final_path(output, name) for name in names or [file.name for file in files]]
 

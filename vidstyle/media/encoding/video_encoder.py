@@ -248,11 +248,7 @@ def allows_reordering(info: MediaInfo) -> bool:
 def _add_encoder(
     container: OutputContainer, output: Path, settings: EncodeSettings, info: MediaInfo
 ) -> VideoStream:
-    """Adds the video stream to a container, and opens the stream's encoder.
-
-    Raises:
-        ValueError, av.FFmpegError: the encoder does not exist or rejects the settings.
-    """
+    """Adds the video stream to a container, and opens the stream's encoder."""
     codec, options, pix_fmt = choose_encoder(output, settings, info.has_alpha)
     stream: Any = container.add_stream(codec, rate=info.rate, options=options)
     context = stream.codec_context
@@ -385,11 +381,7 @@ def _retime_packets(
 
 
 def _read_packets(chunks: Sequence[Path], stream: VideoStream) -> Iterator[tuple[int, Packet]]:
-    """Yields (frame index, packet) in decoding order, opening each chunk in turn.
-
-    Raises:
-        MediaError: a chunk cannot be read, or the chunk and `stream` have different codec headers.
-    """
+    """Yields (frame index, packet) in decoding order, from chunks with the headers of `stream`."""
     headers = stream.codec_context.extradata
     first_index = 0
     for chunk in chunks:

@@ -28,11 +28,7 @@ def import_openexr() -> Any:
 
 
 def read_exr_size(path: Path) -> Size:
-    """Reads (height, width) of an EXR display window.
-
-    Raises:
-        MediaError: the header is corrupt, or any window of any part is too large.
-    """
+    """Reads the display window's (height, width). Raises MediaError if any window is too large."""
     sizes = []
     for part in _open_exr(path, header_only=True).parts:
         for name in "displayWindow", "dataWindow":

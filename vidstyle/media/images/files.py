@@ -238,16 +238,9 @@ def to_style(image: ImageArray, max_pixels: int = MAX_STYLE_PIXELS) -> ImageUint
 def check_aspect_ratio(
     name: str, size: Size, frame_size: Size, advice: str = "create it from an uncropped frame"
 ) -> None:
-    """Checks that a mask or painting has the aspect ratio of the frames, within 3 %.
+    """Raises UsageError unless a mask or painting has the aspect ratio of the frames, within 3 %.
 
-    Args:
-        name: what the error message calls the mask or painting.
-        size: (height, width) of the mask or painting.
-        frame_size: (height, width) of the frames.
-        advice: what the error message tells the user to do.
-
-    Raises:
-        UsageError: the aspect ratios differ.
+    Sizes are (height, width). The message begins with `name`, and ends with `advice`.
     """
     height, width = size
     frame_height, frame_width = frame_size

@@ -159,11 +159,7 @@ def _numbered_files(path: Path) -> dict[int, Path]:
 
 
 def check_sequence_output(path: Path, overwrite: bool) -> None:
-    """Checks that frames can be written to a directory or a numbered sequence.
-
-    Raises:
-        UsageError: `path` is a file, or `path` already contains files and `overwrite` is false.
-    """
+    """Raises UsageError if an output of frames is a file, or contains files without `overwrite`."""
     check_not_stream(path)
     if path.is_file():
         raise UsageError(f"{path} is a file; choose a directory for the frames")

@@ -3,6 +3,9 @@
 If the output container does not support a codec, audio and text subtitles are transcoded, and other
 streams are dropped. Audio whose channels or sample rate change is transcoded too, as is PCM, which
 is thus cut at the exact sample. `lost_tracks` names everything that the output lacks.
+
+A `container` is FFmpeg's name of the output format, or None for images. An `info` describes the
+selected range of the source.
 """
 
 import io
@@ -74,8 +77,6 @@ def lost_tracks(
 
     Args:
         video: the stream that is stylized.
-        container: FFmpeg's name of the output format, or None for images.
-        info: the properties of the selected range of the source.
     """
     index = index_video(info.path)
     stream: Any
@@ -98,10 +99,6 @@ def warn_about_transcoding(source: InputContainer, container: str, info: MediaIn
     """Logs a warning for each audio stream that is transcoded, where a user expects a copy.
 
     No copy is expected of a codec other than Opus and Vorbis in WebM. PCM counts as a copy.
-
-    Args:
-        container: FFmpeg's name of the output format.
-        info: the properties of the selected range of the source.
     """
     for index in _plan_transcoding(container, info, index_video(info.path)):
         stream: Any = source.streams[index]
@@ -210,7 +207,6 @@ def mux_with_tracks(
     Args:
         output: an open container whose only stream so far is the video stream.
         video_packets: the encoded frames in decoding order, timed from `info.file_start`.
-        info: the properties of the selected range of the source.
     """
     skipped: Counter[str] = Counter()
     container = output.format.name

@@ -57,11 +57,6 @@ def to_pixels(image: ImageLike, max_pixels: int = MAX_PIXELS) -> tuple[ImageArra
     Returns:
         The pixels, (H, W, 3 or 4) uint8 or uint16, and a function that converts such an array back
         to the type of `image`. Floats become uint16. For a path, the function gives a Pillow image.
-
-    Raises:
-        UsageError: the type, shape, size, dtype or range of the image is not supported, or a path
-            does not name a still image.
-        MediaError: the image file is corrupt or has an unsupported format.
     """
     if is_path(image):
         return read_image(image_path(image)), lambda result: Image.fromarray(to_uint8(result))
@@ -112,11 +107,9 @@ def _tensor_to_pixels(image: torch.Tensor) -> tuple[ImageArray, Restorer]:
 
 
 def mask_reader(mask: MaskLike, output_size: Size) -> MaskReader:
-    """Returns a function that gives the mask of a frame, resized to the frame's size.
+    """Returns a function that gives a frame's mask at the frame's size. The last mask repeats.
 
     Args:
-        mask: values in [0, 1], (H, W) for all frames or (T, H, W) with a mask per frame. If there
-            are more than T frames, the last mask is repeated.
         output_size: (height, width) of the output, whose aspect ratio the masks must have.
 
     Raises:

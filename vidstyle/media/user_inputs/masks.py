@@ -72,13 +72,9 @@ def read_masks(path: Path) -> Iterator[Mask]:
 
 
 def check_mask(path: Path, frame_size: Size, invert: bool) -> None:
-    """Checks that a mask input fits the frames and selects something.
+    """Checks that a mask input fits frames of this (height, width), and selects something.
 
     Logs a warning if no mask has a nearly white pixel, or with `invert` a nearly black pixel.
-
-    Args:
-        frame_size: (height, width) of the frames to which the masks will be applied.
-        invert: whether the masks will be inverted, so that an all-white mask selects nothing.
 
     Raises:
         UsageError: a mask has the wrong aspect ratio, or the masks are empty in every frame.

@@ -82,11 +82,7 @@ def report_pairing(masks: Source, source: Source, is_tracked: bool) -> None:
     """Logs a warning that says how masks are paired, wherever the user may expect another pairing.
 
     Args:
-        masks: a whole mask input: an image, a video or an image sequence.
         is_tracked: whether the masks only start the tracking, which reads one mask per shot.
-
-    Raises:
-        UsageError: `pair_masks` refuses the masks.
     """
     pairs, rule = pair_masks(masks, source)
     path, count, frame_count = masks.info.path, masks.info.frames, len(source.input_names)

@@ -172,14 +172,7 @@ def _replace_suffixes(names: dict[Path, str], suffix: str) -> dict[Path, str]:
 
 
 def _parse_format(format: str, containers: list[str], settings: EncodeSettings) -> str:
-    """Returns the suffix for the name of a format, such as ".mov" for "mov" or ".MOV".
-
-    Args:
-        containers: the suffixes of the containers that can hold the codec.
-
-    Raises:
-        UsageError: videos cannot be written in the format, or not with the codec.
-    """
+    """Returns the suffix for a format, such as ".mov" for "MOV", if it can hold the codec."""
     suffix = "." + str(format).lower().removeprefix(".")
     usable = [*containers, *ANIMATED_SUFFIXES]
     if suffix in usable:

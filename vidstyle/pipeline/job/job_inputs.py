@@ -32,7 +32,6 @@ class JobInputs:
 
     Args:
         job: a job that has passed `check_inputs`.
-        on_step: a function that is called after every optimiser step.
 
     Attributes:
         source: the input as it is stylized, in the job's render format.
@@ -43,7 +42,6 @@ class JobInputs:
 
     Raises:
         UsageError: the device or flow estimator is not available.
-        MediaError: a file cannot be read.
     """
 
     frames: FrameStore | None = None

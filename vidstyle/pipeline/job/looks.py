@@ -21,11 +21,7 @@ the result of each whole block."""
 
 
 def locate_looks(job: Job, source: Source) -> dict[int, int]:
-    """Returns a frame index for each entry of `shots` whose shot the job's range shows, by look.
-
-    Raises:
-        UsageError: an entry lies beyond the input.
-    """
+    """Returns a frame index for each entry of `shots` whose shot the job's range shows, by look."""
     indices = source.locate_looks(job.settings.shots)
     numbers = locate_shot_entries(source.input_times, job.settings.shots)
     whole = job.override(start=None, end=None, fps=None)

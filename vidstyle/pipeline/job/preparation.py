@@ -66,9 +66,6 @@ def prepare_job(job: Job, fresh: bool = False) -> PreparedJob:
 
     Args:
         fresh: whether the job ignores its workspace.
-
-    Raises:
-        UsageError, MediaError: the input cannot be opened, or the output's format is unknown.
     """
     if isinstance(job, PreparedJob):
         return job

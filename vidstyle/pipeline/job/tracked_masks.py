@@ -43,8 +43,6 @@ def track_masks(job: PreparedJob, store: FrameStore, progress: Progress) -> None
     Raises:
         NothingSelectedError: no object is selected in any shot. With `mask_invert`, a class that is
             not found causes only a warning.
-        WeightsError: SAM 2 or the detector cannot be loaded.
-        WorkspaceError: a mask cannot be written.
     """
     settings = job.settings
     if not settings.tracks_objects:

@@ -64,12 +64,7 @@ def find_unmet_needs(job: Job) -> set[Need]:
 
 
 def check_job(job: Job, overwrite: bool = False) -> None:
-    """Validates all paths and settings of a job.
-
-    Raises:
-        UsageError: a path or setting is invalid.
-        MediaError: a file cannot be read.
-    """
+    """Validates all paths and settings of a job. Raises UsageError or MediaError."""
     check_limits(job)
     info = check_inputs(job)
     check_no_overlap(job.outputs, job.inputs)
@@ -90,11 +85,7 @@ def check_job(job: Job, overwrite: bool = False) -> None:
 
 
 def check_limits(job: Job) -> None:
-    """Checks the sizes of the inputs and the output from headers, since a long video opens slowly.
-
-    Raises:
-        UsageError, MediaError: an input is missing or cannot be read, or something is too large.
-    """
+    """Checks the sizes of the inputs and the output from headers, since a long video opens slowly."""
     size = find_output_size(read_input_size(job.source), job.settings)
     check_styles(job)
     for path in map(Path, job.settings.mask):
@@ -106,15 +97,7 @@ def check_limits(job: Job) -> None:
 
 
 def check_inputs(job: Job) -> MediaInfo:
-    """Validates the source, styles, paintings and masks, but not the output.
-
-    Returns:
-        The properties of the source, such as its size and number of frames.
-
-    Raises:
-        UsageError: a path or setting is invalid.
-        MediaError: a file cannot be read.
-    """
+    """Validates a job as `check_job` does, but not its output. Returns the source's properties."""
     source = job.open_source()
     warn_about_gaps(existing_frames(job.source))
     check_styles(job)
@@ -146,12 +129,7 @@ def check_inputs(job: Job) -> MediaInfo:
 
 
 def check_styles(job: Job) -> None:
-    """Validates the style images and their settings, which all jobs of a batch share.
-
-    Raises:
-        UsageError: a style is not an image, or the style and mask settings do not fit together.
-        MediaError: an image cannot be read.
-    """
+    """Validates the style images and their settings, which all jobs of a batch share."""
     own_look, *others = job.list_looks()
     _check_look(own_look, job)
     for number, look in enumerate(others, 1):
@@ -192,9 +170,6 @@ def report_blend(job: Job, input_path: Path) -> None:
 
     Args:
         input_path: the input as the user has named it: for a batch, the directory.
-
-    Raises:
-        UsageError, MediaError: the styles do not pass `check_styles`.
     """
     settings = job.settings
     is_deliberate = settings.style_blend or settings.style_schedule or settings.mask_count

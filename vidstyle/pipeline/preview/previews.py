@@ -61,16 +61,10 @@ def preview(
     Uses the frame at `start` if that is set, else the middle frame.
 
     Args:
-        source: a video, an image, a directory of frames, or a pattern such as `shot.%04d.png`.
         styles: style images to blend. The images in a directory of styles are alternatives, and
             get one cell each.
         presets: the settings to compare, keyed by the name to show in the caption.
-        sheet: the path of the output image.
         keywords: the settings that were given as flags, for a warning if they cannot act.
-
-    Raises:
-        UsageError: a path or setting is invalid.
-        MediaError: an input cannot be read, or the sheet cannot be written.
     """
     alternatives = [existing_frames(style) or [style] for style in styles]
     jobs = {}
@@ -118,8 +112,6 @@ def preview_shots(jobs: Mapping[str, Job], progress: Progress, overwrite: bool =
         The number of shots.
 
     Raises:
-        UsageError: a path or setting is invalid.
-        MediaError: an input cannot be read, or the sheet cannot be written.
         BatchError: some of several jobs failed. The sheet shows the others, if there are any.
     """
     sheet = next(iter(jobs.values())).output

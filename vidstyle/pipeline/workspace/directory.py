@@ -71,11 +71,7 @@ _MAX_WINDOWS_PATH_CHARACTERS = 259
 
 
 def read_manifest(file: Path) -> dict[str, Any]:
-    """Returns the contents of a workspace's `job.json`, or an empty dict if the file is missing.
-
-    Raises:
-        WorkspaceError: the file cannot be read, or is not a JSON object.
-    """
+    """Returns the contents of a `job.json`, or {} if missing. Raises WorkspaceError if damaged."""
     with suppress(ValueError, RecursionError):
         manifest = json.loads(read_file(file)) if file.exists() else {}
         if isinstance(manifest, dict):
@@ -85,9 +81,6 @@ def read_manifest(file: Path) -> dict[str, Any]:
 
 class Workspace:
     """The directory with a job's temporary files. As a context manager, it holds the job's lock.
-
-    Args:
-        directory: the path of the workspace, from `Job.workspace_directory`.
 
     Attributes:
         move_marker: a file that exists while finished frames are being moved into an output
@@ -160,11 +153,7 @@ class Workspace:
         return []
 
     def _prepare(self) -> None:
-        """Gives the locked workspace a manifest of the current format.
-
-        Raises:
-            UsageError: a later version of vidstyle has written the workspace.
-        """
+        """Gives the locked workspace a manifest of the current format. Refuses a later format."""
         saved = read_manifest(self._manifest_file)
         if saved.get("format") == FORMAT:
             return

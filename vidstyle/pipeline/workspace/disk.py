@@ -35,9 +35,6 @@ def read_arrays(path: Path, remedy: str) -> dict[str, Any]:
     """Returns the arrays of an .npz file, or an empty dict if the file is missing or damaged.
 
     A damaged file is deleted, with a warning that ends in `remedy`.
-
-    Raises:
-        WorkspaceError: the file cannot be read.
     """
     if not path.exists():
         return {}

@@ -47,7 +47,6 @@ class FrameStore:
     """Reads and writes the files of a job's frames in a workspace. Several processes may do so.
 
     Args:
-        directory: the path of the workspace.
         layout: the job's shots and chunks. By default, those that the workspace has recorded.
 
     Attributes:
@@ -113,12 +112,7 @@ class FrameStore:
             _write_png(path, image)
 
     def read_frame(self, index: int) -> ImageArray:
-        """Reads a saved frame, (H, W, 3).
-
-        Raises:
-            UnreadableFrameError: the frame's file is missing or damaged.
-            WorkspaceError: the file cannot be read.
-        """
+        """Reads a saved frame, (H, W, 3). Raises UnreadableFrameError if missing or damaged."""
         file = self.frame_file(index)
         data = read_file(file)
         try:
@@ -176,11 +170,7 @@ class FrameStore:
     # Segments ---------------------------------------------------------------------------------
 
     def load_split(self, shot_start: int) -> list[int]:
-        """Returns the frame indices at which a shot is split into segments, if there are any.
-
-        Raises:
-            WorkspaceError: the file with the split is damaged.
-        """
+        """Returns the frame indices at which a shot is split into segments, if there are any."""
         file = self._split_file(shot_start)
         try:
             positions = json.loads(read_file(file)) if file.exists() else []
