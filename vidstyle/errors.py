@@ -104,7 +104,5 @@ def translate_memory_errors() -> Iterator[None]:
             problem = "out of memory; close other programs and run again to continue"
         else:
             raise
-        traceback.clear_frames(
-            error.__traceback__
-        )  # frees the traceback's tensors for the next job
+        traceback.clear_frames(error.__traceback__)  # frees its tensors for the next job
         raise OutOfMemoryError(f"{problem}, or start over with a lower --size") from error

@@ -64,7 +64,7 @@ class Position:
 
     @classmethod
     def parse(cls, value: object) -> Self:
-        """Parses seconds (`12.5` or `12.5s`), `[HH:]MM:SS.mmm`, or a frame number (`48f`)."""
+        """Parses seconds (`12.5`, `12.5s`), `[HH:]MM:SS.mmm` or `48f`, or raises ValueError."""
         text = str(value)
         if re.fullmatch(r"[0-9]{1,12}f", text):
             return cls(frames=int(text[:-1]))
@@ -153,8 +153,7 @@ def check_schedule(text: str, field: ValidationInfo) -> str:
 
 def check_flow(name: str) -> str:
     """Returns a value of `--flow`. Raises ValueError unless it names an estimator or .flo files."""
-    has_files = any(Path(name).glob("backward_*.flo"))
-    if name not in FLOW_ESTIMATORS and not has_files:
+    if name not in FLOW_ESTIMATORS and not any(Path(name).glob("backward_*.flo")):
         raise ValueError(
             f"{name!r} is neither a flow estimator nor a directory of .flo files; "
             "use farneback, raft, none or a directory with backward_2_1.flo, forward_1_2.flo, …"

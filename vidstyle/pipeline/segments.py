@@ -133,13 +133,12 @@ def split_evenly(frames: range, count: int, settings: Settings) -> list[int]:
 
     There are fewer segments if they would be too short. An empty list means no split.
     """
+    min_length = 1
     if settings.temporal_weight:
         if settings.video_mode.is_published:
             return []
         interval_frames = settings.video_mode.interval_frames
         min_length = max(_MIN_SEGMENT_INTERVALS * interval_frames, 2 * END_BLEND_FRAMES)
-    else:
-        min_length = 1
     count = min(count, len(frames) // min_length)
     return [frames[len(frames) * number // count] for number in range(1, count)]
 

@@ -22,8 +22,7 @@ from vidstyle.cli.command import main
 from vidstyle.config.settings import Settings
 from vidstyle.media.decoding.source import open_source
 from vidstyle.pipeline.job.description import Job
-from vidstyle.pipeline.job.job_inputs import JobInputs
-from vidstyle.pipeline.job.preparation import prepare_preview
+from vidstyle.pipeline.job.looks import find_look
 from vidstyle.pipeline.preview import previews as preview
 
 
@@ -132,11 +131,11 @@ def test_frame_that_fps_drops_still_names_its_shot(start, at, changed):
 
 
 def test_preview_finds_the_cuts_of_a_changed_input():
-    def find_look():
+    def find_first_look():
         settings = fast_settings(shots=[{"at": "5f", "style": "other.png"}])
         job = Job.create("in.mkv", "style.png", "sheet.png", settings)
-        return JobInputs(prepare_preview(job, 48)).find_look(0)
+        return find_look(job, job.open_source().downscale(48), 0)
 
-    assert find_look() == 0
+    assert find_first_look() == 0
     make_take(Path("in.mkv"), 2 * FRAMES)
-    assert find_look() == 1
+    assert find_first_look() == 1

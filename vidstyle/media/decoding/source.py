@@ -241,10 +241,8 @@ class Source:
 
     def digested_frames(self) -> Iterator[tuple[Frame, bytes]]:
         """Yields each selected frame, with the `digest` of its decoded pixels."""
-        images = self._decode_ahead(0)
-        return parallel_map(
-            lambda item: (self._convert_decoded(item), self.digest(item[1])), images
-        )
+        items = self._decode_ahead(0)
+        return parallel_map(lambda item: (self._convert_decoded(item), self.digest(item[1])), items)
 
     def _decode_ahead(self, first: int) -> Iterator[tuple[int, ImageArray]]:
         """Yields the index and the result of `decode` for each frame from index `first` onwards."""
@@ -416,8 +414,7 @@ class ImageSequenceReader:
 
     def read(self, numbers: Iterable[int]) -> Iterator[ImageArray]:
         """Yields the images with these zero-based numbers as upright (H, W, 3 or 4) sRGB."""
-        for number in numbers:
-            yield read_image(self.paths[number])
+        return (read_image(self.paths[number]) for number in numbers)
 
 
 class AnimationReader:

@@ -131,7 +131,7 @@ def _write_gif_or_apng(
     else:
         # With alpha, the encoder compresses each frame up to six times, to compare ways to blend.
         codec, pix_fmt = "apng", "rgba" if info.has_alpha else "rgb24"
-        frames = (_to_video_frame(np.array(image)) for image in read_images())
+        frames = (av.VideoFrame.from_ndarray(np.array(image), "rgba") for image in read_images())
         options = {"pred": "paeth", "compression_level": str(_APNG_COMPRESSION_LEVEL)}
         muxer_options = {"plays": "0", "final_delay": str(last_delay * _TICK_SECONDS)}
     with av.open(f"file:{path}", "w", container_options=muxer_options) as container:
@@ -146,10 +146,6 @@ def _write_gif_or_apng(
                 if is_gif and info.has_alpha:
                     _enable_gif_disposal(packet)
                 container.mux(packet)
-
-
-def _to_video_frame(rgba: Any) -> av.VideoFrame:
-    return av.VideoFrame.from_ndarray(rgba, "rgba")
 
 
 def _quantize(read_images: _ImageReader, info: MediaInfo) -> Iterator[av.VideoFrame]:
@@ -181,7 +177,7 @@ def _choose_palette(images: Iterable[Image.Image], info: MediaInfo) -> ImageUint
     for index, image in enumerate(images):
         shifted = ImageChops.offset(image, index % step)  # or a thin line could miss every sample
         sample = shifted.resize((width, height), Image.Resampling.NEAREST)  # mixes no colours
-        samples.push(_to_video_frame(np.array(sample)))
+        samples.push(av.VideoFrame.from_ndarray(np.array(sample), "rgba"))
         with suppress(av.BlockingIOError):  # pulling makes the filter consume the frame
             graph.vpull()
     samples.push(None)

@@ -145,10 +145,9 @@ def check_output_size(path: Path, size: Size, source: Path) -> None:
     is_directory = kind == "frames" and not is_sequence(path)
     files = (existing_frames(source) or [source]) if is_directory else [path]
     for suffix in {file.suffix.lower() for file in files}:
-        max_side = MAX_IMAGE_SIDES_PX.get(suffix, MAX_SIDE_PX)
-        if excess := describe_excess(
-            size, max_side=MAX_VIDEO_SIDE_PX if kind == "video" else max_side
-        ):
+        image_side = MAX_IMAGE_SIDES_PX.get(suffix, MAX_SIDE_PX)
+        max_side = MAX_VIDEO_SIDE_PX if kind == "video" else image_side
+        if excess := describe_excess(size, max_side=max_side):
             raise UsageError(
                 f"{path} would have {excess} for {suffix}; lower --size, or choose another format"
             )

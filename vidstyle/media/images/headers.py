@@ -123,14 +123,12 @@ def _check_pixels(path: Path, image: Any) -> None:
 def _has_second_page(tiff: Any) -> bool:
     """Returns whether a TIFF has a further image that is neither a thumbnail nor a mask."""
     width = tiff.width
-    try:
+    with suppress(EOFError):
         for number in range(1, _MAX_TIFF_DIRECTORIES):
             with suppress(SyntaxError):  # Pillow has no mode for a mask
                 tiff.seek(number)
                 subfile_type = tiff.tag_v2.get(Tag.NewSubfileType, 0)  # 1: reduced, 4: mask
                 if not subfile_type & 5 and 4 * tiff.width > width:  # some thumbnails lack the flag
                     return True
-    except EOFError:
-        pass
     tiff.seek(0)
     return False

@@ -181,9 +181,8 @@ def check_no_leftovers(output: Path, names: Sequence[str]) -> None:
     own = {name.casefold() for name in names}
     templates = {re.sub("[0-9]+", "0", name) for name in own}
     others = (file for file in existing_frames(output) if file.name.casefold() not in own)
-    if stale := [
-        file for file in others if re.sub("[0-9]+", "0", file.name.casefold()) in templates
-    ]:
+    stale = [file for file in others if re.sub("[0-9]+", "0", file.name.casefold()) in templates]
+    if stale:
         raise UsageError(
             f"{output} has frames that this job would not replace ({len(stale)}, from "
             f"{stale[0].name} on); move or delete them, or choose another output"

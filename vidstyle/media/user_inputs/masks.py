@@ -35,9 +35,7 @@ def _is_label_map(masks: Source) -> bool:
     Every frame must qualify, since the dark start of a fade alone looks like class numbers. A video
     is never a label map.
     """
-    if masks.info.kind == "video":
-        return False
-    return all(map(_has_only_labels, masks.frames()))
+    return masks.info.kind != "video" and all(map(_has_only_labels, masks.frames()))
 
 
 def _has_only_labels(frame: Frame) -> bool:
@@ -121,9 +119,8 @@ class MaskSequence:
         last = self.source.info.frames - 1
         numbers = [min(self._mask_indices[index], last) for index in indices]
         distinct = sorted(set(numbers))
-        digests = dict(
-            zip(distinct, map(self.source.digest, self.source.decode(distinct)), strict=True)
-        )
+        images = self.source.decode(distinct)
+        digests = dict(zip(distinct, map(self.source.digest, images), strict=True))
         return [digests[number] + bytes([self._has_labels]) for number in numbers]
 
     def at(self, frame: Frame) -> Mask:

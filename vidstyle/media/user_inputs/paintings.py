@@ -49,9 +49,8 @@ class Paintings(UserDict[int, Any]):
         for index, image in images:
             if image.shape[2] == 4:
                 self.transparent.add(index)
-            self.digests[index] = hashlib.sha256(
-                repr(image.shape).encode() + image.tobytes()
-            ).hexdigest()
+            content = repr(image.shape).encode() + image.tobytes()
+            self.digests[index] = hashlib.sha256(content).hexdigest()
             self.data[index] = self._spool.append(cv2.imencode(".png", swap_channels(image))[1])
 
     def fit(self, render: RenderFormat, read_frame: Callable[[int], ImageArray]) -> Paintings:

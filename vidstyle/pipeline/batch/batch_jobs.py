@@ -89,7 +89,11 @@ def stylize_batch(
         job = drop_video_settings(given)
         with record_failure(job):
             if not overwrite and _is_finished(job):
-                _check_up_to_date(given, provenance)
+                if changes := provenance.list_changes(given):
+                    raise UsageError(
+                        f"{job.output} is outdated, since this has changed: {', '.join(changes)}; "
+                        "delete it to stylize it again"
+                    )
                 continue
             if job.output.is_symlink():  # the user has named only the directory
                 raise UsageError(f"{job.output} is a link; delete it, or stylize this input alone")
@@ -150,15 +154,6 @@ def catch_failure(failures: dict[Path, Exception], job: Job) -> Iterator[None]:
         logger.error("%s: %s", job.source.name, error)
         traceback.clear_frames(error.__traceback__)  # frees the failed job's memory
         failures[job.source] = error
-
-
-def _check_up_to_date(job: Job, provenance: Provenance) -> None:
-    """Raises UsageError if a job's finished output was made from something else."""
-    if changes := provenance.list_changes(job):
-        raise UsageError(
-            f"{job.output} is outdated, since this has changed: {', '.join(changes)}; "
-            "delete it to stylize it again"
-        )
 
 
 def _is_finished(job: Job) -> bool:

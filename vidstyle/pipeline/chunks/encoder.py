@@ -101,9 +101,8 @@ class ChunkEncoder:
             if not is_streamed:
                 self._tasks[chunk] = self._background.submit(self._store, chunk, Progress())
         self._backlog_frames += 1
-        self._collect(
-            self._max_pending if self._backlog_frames > MAX_BACKLOG_FRAMES else sys.maxsize
-        )
+        is_behind = self._backlog_frames > MAX_BACKLOG_FRAMES
+        self._collect(self._max_pending if is_behind else sys.maxsize)
 
     def finish(self) -> None:
         """Encodes the last saved frame's chunk, if all its frames are saved, and waits."""
@@ -157,11 +156,10 @@ class ChunkEncoder:
             current = read_codec_headers(trial)
         for chunk in (chunk for chunk in chunks.ranges if headers[chunk] != current):
             if chunks.has_all_frames(chunk):
-                chunks.store(chunk, partial(self._write, chunk, Progress()))
+                write = partial(self._write, chunk, Progress())
             else:
-                chunks.store(
-                    chunk, partial(self._write_frames, read_frames=partial(self._decode, chunk))
-                )
+                write = partial(self._write_frames, read_frames=partial(self._decode, chunk))
+            chunks.store(chunk, write)
 
     def _decode(self, chunk: range) -> Iterator[Frame]:
         """Yields the frames of an encoded chunk, padded or cropped to the output's size."""

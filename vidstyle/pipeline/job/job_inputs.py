@@ -16,7 +16,7 @@ from vidstyle.media.decoding.source import Source
 from vidstyle.media.images.files import read_style
 from vidstyle.media.user_inputs.paintings import find_lender
 from vidstyle.ops.resize import resize, size_of
-from vidstyle.pipeline.job.looks import find_look, share_shot
+from vidstyle.pipeline.job.looks import share_shot
 from vidstyle.pipeline.job.preparation import PreparedJob
 from vidstyle.pipeline.job.stamps import InputStamps
 from vidstyle.pipeline.job.tracked_masks import open_masks
@@ -133,10 +133,6 @@ class JobInputs:
         start = time.monotonic()
         (result,) = self.stylize_shot([frame], look, **options)
         return replace(result, seconds=time.monotonic() - start)
-
-    def find_look(self, index: int) -> int:
-        """Returns the look of a frame's shot, after a search for cuts."""
-        return find_look(self.job, self.source, index)
 
     def finish_preview(
         self, stylized: ImageArray, frame: Frame, settings: Settings, look: int = 0

@@ -23,9 +23,9 @@ class PreparedJob(Job):
 
     render_format: RenderFormat
     """The size and bit depth of the stylized frames."""
-    stamps: InputStamps = field(compare=False)
+    stamps: InputStamps = field(default_factory=InputStamps, compare=False)
     """The state of each file that must not change while the job runs."""
-    style_stamps: InputStamps = field(compare=False)
+    style_stamps: InputStamps = field(default_factory=InputStamps, compare=False)
     """The state of the styles and initial images, which may change once they have been read."""
     paintings: Paintings = field(compare=False)
     """The user's paintings, whose files may change while the job runs."""
@@ -96,14 +96,7 @@ def prepare_preview(job: Job, max_side: int) -> PreparedJob:
     source = job.open_source()
     size = source.downscale(max_side).info.size
     render = RenderFormat(size, size, find_bit_depth(job.output, job.settings))
-    paintings = _read_paintings(job, source)
-    return PreparedJob(
-        **vars(job),
-        render_format=render,
-        stamps=InputStamps(),
-        style_stamps=InputStamps(),
-        paintings=paintings,
-    )
+    return PreparedJob(**vars(job), render_format=render, paintings=_read_paintings(job, source))
 
 
 def _read_paintings(job: Job, source: Source) -> Paintings:

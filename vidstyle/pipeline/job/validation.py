@@ -97,7 +97,7 @@ def check_limits(job: Job) -> None:
 
 
 def check_inputs(job: Job) -> MediaInfo:
-    """Validates a job as `check_job` does, but not its output. Returns the source's properties."""
+    """Validates the source, styles, paintings and masks, and returns the source's properties."""
     source = job.open_source()
     warn_about_gaps(existing_frames(job.source))
     check_styles(job)

@@ -24,6 +24,7 @@ from vidstyle.media.images.sequences import existing_frames
 from vidstyle.ops.resize import size_of
 from vidstyle.pipeline.batch.batch_jobs import catch_failure
 from vidstyle.pipeline.job.description import Job
+from vidstyle.pipeline.job.looks import find_look
 from vidstyle.pipeline.job.preparation import prepare_job, prepare_preview
 from vidstyle.pipeline.job.validation import (
     check_inputs,
@@ -87,7 +88,7 @@ def preview(
         inputs = _open_preview(job)
         is_prompted = settings.selected_points or settings.mask_track  # prompts refer to frame 0
         index = 0 if settings.start or is_prompted else inputs.source.info.frames // 2
-        look = inputs.find_look(index)
+        look = find_look(inputs.job, inputs.source, index)
         own_settings, own_styles = job.list_looks()[look]
         cache_key = str((own_styles, list_recorded(own_settings, "frames")))
         if cache_key not in cache:  # presets that differ only in compositing share one result

@@ -242,10 +242,7 @@ class Workspace:
         delete_spent_file(self._manifest_file)
         # The file `owner` goes last, so that such remains are still recognised as a workspace.
         delete_own_paths(self.directory, self._is_content, delete_spent_file)
-        is_empty = {path.name.removeprefix("._") for path in self.directory.glob("*")} <= {
-            "lock",
-            "owner",
-        }
+        remaining = {path.name.removeprefix("._") for path in self.directory.glob("*")}
         self._lock.release()  # Windows cannot delete a locked file
-        if is_empty:
+        if remaining <= {"lock", "owner"}:
             shutil.rmtree(self.directory, ignore_errors=True)
