@@ -85,7 +85,7 @@ def check_job(job: Job, overwrite: bool = False) -> None:
 
 
 def check_limits(job: Job) -> None:
-    """Checks the sizes of the inputs and the output from headers, since a long video opens slowly."""
+    """Checks the sizes of the inputs and the output from headers, as a long video opens slowly."""
     size = find_output_size(read_input_size(job.source), job.settings)
     check_styles(job)
     for path in map(Path, job.settings.mask):
