@@ -48,7 +48,7 @@ NO_STYLE = fast_keywords(style_weight=0)
 
 @pytest.fixture
 def short_chunks(monkeypatch):
-    for module in ("chunk_records", "chunks", "segments"):
+    for module in ("chunks.records", "chunks.store", "segments"):
         monkeypatch.setattr(f"vidstyle.pipeline.{module}.CHUNK_FRAMES", CHUNK)
     monkeypatch.setattr(encoder, "MAX_BACKLOG_FRAMES", 2)
 

@@ -23,7 +23,7 @@ NO_STYLE = fast_keywords(style_weight=0)
 
 @pytest.fixture(autouse=True)
 def short_chunks(monkeypatch):
-    for module in ("chunk_records", "chunks", "segments"):
+    for module in ("chunks.records", "chunks.store", "segments"):
         monkeypatch.setattr(f"vidstyle.pipeline.{module}.CHUNK_FRAMES", CHUNK)
     monkeypatch.setattr(encoder, "MAX_BACKLOG_FRAMES", 2)
 
@@ -36,7 +36,7 @@ def clip(tmp_path_factory):
 @pytest.fixture
 def use_cores(monkeypatch):
     def use(count):
-        for module in "concurrency", "pipeline.chunks", "pipeline.encoder":
+        for module in "concurrency", "pipeline.chunks.store", "pipeline.chunks.encoder":
             monkeypatch.setattr(f"vidstyle.{module}.count_cores", lambda: count)
 
     return use
