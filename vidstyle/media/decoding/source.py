@@ -105,11 +105,7 @@ def open_source(path: Path, settings: SourceSettings = _WHOLE_INPUT) -> Source:
 
 
 def read_input_size(path: Path) -> Size:
-    """Reads the (height, width) of any input from its first header, without any rotation.
-
-    Raises:
-        UsageError, MediaError: the input is missing, cannot be read, or is too large.
-    """
+    """Reads the (height, width) of any input from its first header, without any rotation."""
     if input_kind(path) == "video" and path.suffix.lower() not in READABLE_SUFFIXES:
         return probe_video(path).size
     return read_image_size(next(iter(_list_frame_files(path).values())))
@@ -245,10 +241,8 @@ class Source:
 
     def digested_frames(self) -> Iterator[tuple[Frame, bytes]]:
         """Yields each selected frame, with the `digest` of its decoded pixels."""
-        images = self._decode_ahead(0)
-        return parallel_map(
-            lambda item: (self._convert_decoded(item), self.digest(item[1])), images
-        )
+        items = self._decode_ahead(0)
+        return parallel_map(lambda item: (self._convert_decoded(item), self.digest(item[1])), items)
 
     def _decode_ahead(self, first: int) -> Iterator[tuple[int, ImageArray]]:
         """Yields the index and the result of `decode` for each frame from index `first` onwards."""
@@ -420,8 +414,7 @@ class ImageSequenceReader:
 
     def read(self, numbers: Iterable[int]) -> Iterator[ImageArray]:
         """Yields the images with these zero-based numbers as upright (H, W, 3 or 4) sRGB."""
-        for number in numbers:
-            yield read_image(self.paths[number])
+        return (read_image(self.paths[number]) for number in numbers)
 
 
 class AnimationReader:
@@ -491,7 +484,6 @@ def choose_render_format(
 
     Args:
         is_still: whether the input is a photo, which is always stylized at the output's size.
-        has_paintings: whether the user has paintings.
         bit_depth: the most bits per channel that the stylized frames need.
     """
     size = output_size = find_output_size(input_size, settings)
@@ -516,12 +508,7 @@ def fill_transparent_pixels(image: ImageArray) -> ImageArray:
 
 
 def check_init_image(settings: Settings) -> None:
-    """Checks the initial image, if `settings.init` is a path.
-
-    Raises:
-        UsageError: the path does not name a still image.
-        MediaError: the image's header cannot be read.
-    """
+    """Raises UsageError or MediaError if `settings.init` is a path, but no readable still image."""
     path = settings.init_image
     if path is None:
         return

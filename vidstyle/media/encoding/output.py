@@ -145,22 +145,18 @@ def check_output_size(path: Path, size: Size, source: Path) -> None:
     is_directory = kind == "frames" and not is_sequence(path)
     files = (existing_frames(source) or [source]) if is_directory else [path]
     for suffix in {file.suffix.lower() for file in files}:
-        max_side = MAX_IMAGE_SIDES_PX.get(suffix, MAX_SIDE_PX)
-        if excess := describe_excess(
-            size, max_side=MAX_VIDEO_SIDE_PX if kind == "video" else max_side
-        ):
+        image_side = MAX_IMAGE_SIDES_PX.get(suffix, MAX_SIDE_PX)
+        max_side = MAX_VIDEO_SIDE_PX if kind == "video" else image_side
+        if excess := describe_excess(size, max_side=max_side):
             raise UsageError(
                 f"{path} would have {excess} for {suffix}; lower --size, or choose another format"
             )
 
 
 def check_output(path: Path, settings: EncodeSettings, overwrite: bool, info: MediaInfo) -> None:
-    """Checks that the frames of a source can be written to the output `path`.
+    """Checks that the frames of the source that `info` describes can be written to `path`.
 
     Logs a warning that names the parts of the source, such as audio, that the output will lack.
-
-    Args:
-        info: the properties of the source.
 
     Raises:
         UsageError: the output exists and `overwrite` is false, the output's directory is not
@@ -331,9 +327,6 @@ def join_chunks(
             after the audio is copied, and before a video gets its final name.
         names: the names of the frames in an image sequence. By default, those of `files`.
         overwrite: whether to replace existing files.
-
-    Raises:
-        MediaError: the output cannot be written.
     """
     targets = [final_path(output, name) for name in names or [file.name for file in files]]
 

@@ -159,11 +159,7 @@ def _numbered_files(path: Path) -> dict[int, Path]:
 
 
 def check_sequence_output(path: Path, overwrite: bool) -> None:
-    """Checks that frames can be written to a directory or a numbered sequence.
-
-    Raises:
-        UsageError: `path` is a file, or `path` already contains files and `overwrite` is false.
-    """
+    """Raises UsageError if an output of frames is a file, or contains files without `overwrite`."""
     check_not_stream(path)
     if path.is_file():
         raise UsageError(f"{path} is a file; choose a directory for the frames")
@@ -185,9 +181,8 @@ def check_no_leftovers(output: Path, names: Sequence[str]) -> None:
     own = {name.casefold() for name in names}
     templates = {re.sub("[0-9]+", "0", name) for name in own}
     others = (file for file in existing_frames(output) if file.name.casefold() not in own)
-    if stale := [
-        file for file in others if re.sub("[0-9]+", "0", file.name.casefold()) in templates
-    ]:
+    stale = [file for file in others if re.sub("[0-9]+", "0", file.name.casefold()) in templates]
+    if stale:
         raise UsageError(
             f"{output} has frames that this job would not replace ({len(stale)}, from "
             f"{stale[0].name} on); move or delete them, or choose another output"

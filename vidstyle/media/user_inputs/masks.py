@@ -35,9 +35,7 @@ def _is_label_map(masks: Source) -> bool:
     Every frame must qualify, since the dark start of a fade alone looks like class numbers. A video
     is never a label map.
     """
-    if masks.info.kind == "video":
-        return False
-    return all(map(_has_only_labels, masks.frames()))
+    return masks.info.kind != "video" and all(map(_has_only_labels, masks.frames()))
 
 
 def _has_only_labels(frame: Frame) -> bool:
@@ -72,13 +70,9 @@ def read_masks(path: Path) -> Iterator[Mask]:
 
 
 def check_mask(path: Path, frame_size: Size, invert: bool) -> None:
-    """Checks that a mask input fits the frames and selects something.
+    """Checks that a mask input fits frames of this (height, width), and selects something.
 
     Logs a warning if no mask has a nearly white pixel, or with `invert` a nearly black pixel.
-
-    Args:
-        frame_size: (height, width) of the frames to which the masks will be applied.
-        invert: whether the masks will be inverted, so that an all-white mask selects nothing.
 
     Raises:
         UsageError: a mask has the wrong aspect ratio, or the masks are empty in every frame.
@@ -125,9 +119,8 @@ class MaskSequence:
         last = self.source.info.frames - 1
         numbers = [min(self._mask_indices[index], last) for index in indices]
         distinct = sorted(set(numbers))
-        digests = dict(
-            zip(distinct, map(self.source.digest, self.source.decode(distinct)), strict=True)
-        )
+        images = self.source.decode(distinct)
+        digests = dict(zip(distinct, map(self.source.digest, images), strict=True))
         return [digests[number] + bytes([self._has_labels]) for number in numbers]
 
     def at(self, frame: Frame) -> Mask:

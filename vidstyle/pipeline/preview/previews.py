@@ -24,6 +24,7 @@ from vidstyle.media.images.sequences import existing_frames
 from vidstyle.ops.resize import size_of
 from vidstyle.pipeline.batch.batch_jobs import catch_failure
 from vidstyle.pipeline.job.description import Job
+from vidstyle.pipeline.job.looks import find_look
 from vidstyle.pipeline.job.preparation import prepare_job, prepare_preview
 from vidstyle.pipeline.job.validation import (
     check_inputs,
@@ -61,16 +62,10 @@ def preview(
     Uses the frame at `start` if that is set, else the middle frame.
 
     Args:
-        source: a video, an image, a directory of frames, or a pattern such as `shot.%04d.png`.
         styles: style images to blend. The images in a directory of styles are alternatives, and
             get one cell each.
         presets: the settings to compare, keyed by the name to show in the caption.
-        sheet: the path of the output image.
         keywords: the settings that were given as flags, for a warning if they cannot act.
-
-    Raises:
-        UsageError: a path or setting is invalid.
-        MediaError: an input cannot be read, or the sheet cannot be written.
     """
     alternatives = [existing_frames(style) or [style] for style in styles]
     jobs = {}
@@ -93,7 +88,7 @@ def preview(
         inputs = _open_preview(job)
         is_prompted = settings.selected_points or settings.mask_track  # prompts refer to frame 0
         index = 0 if settings.start or is_prompted else inputs.source.info.frames // 2
-        look = inputs.find_look(index)
+        look = find_look(inputs.job, inputs.source, index)
         own_settings, own_styles = job.list_looks()[look]
         cache_key = str((own_styles, list_recorded(own_settings, "frames")))
         if cache_key not in cache:  # presets that differ only in compositing share one result
@@ -118,8 +113,6 @@ def preview_shots(jobs: Mapping[str, Job], progress: Progress, overwrite: bool =
         The number of shots.
 
     Raises:
-        UsageError: a path or setting is invalid.
-        MediaError: an input cannot be read, or the sheet cannot be written.
         BatchError: some of several jobs failed. The sheet shows the others, if there are any.
     """
     sheet = next(iter(jobs.values())).output
