@@ -169,7 +169,7 @@ def test_unknown_name_gets_advice_that_the_nodes_can_follow(tmp_path, options, s
 
 
 def test_absent_object_gets_advice_that_the_nodes_can_follow(tmp_path, options, sam, monkeypatch):
-    for module in "tracking.named", "pipeline.tracked_masks":
+    for module in "tracking.named", "pipeline.job.tracked_masks":
         monkeypatch.setattr(f"vidstyle.{module}.detect", lambda *_: [])
     video = make_clip(tmp_path / "video.mp4", 1)
     with pytest.raises(UsageError, match=r"Choose another name, or connect a mask$"):
