@@ -60,14 +60,14 @@ def style_error(network, image):
 
 @pytest.mark.slow
 def test_content_loss_keeps_the_content(network):
+    """A start from the content would keep most of the content even without the loss."""
     content = to_tensor(CLIPS["still"][0])
-
-    def measure_error(without):
-        """Sums over seeds, since one seed's gain lies anywhere from 1 to 4 %."""
-        images = (stylize("balanced", "still", without, seed=seed)[-1] for seed in range(4))
-        return sum(content_error(network, image, content, "relu4_2") for image in images)
-
-    assert measure_error(None) < 0.985 * measure_error("content")
+    results = (
+        stylize("balanced", "still", without, init="noise", patches=False)
+        for without in (None, "content")
+    )
+    whole, ablated = (content_error(network, frames[-1], content, "relu4_2") for frames in results)
+    assert whole < 0.95 * ablated
 
 
 @pytest.mark.slow
