@@ -43,6 +43,7 @@ from vidstyle.ops.resize import resize
 from vidstyle.ops.sinkhorn import SinkhornTransport
 from vidstyle.pipeline.workspace.checkpoints import from_arrays, to_arrays
 from vidstyle.subjects.captions import CaptionHistory
+from vidstyle.synthesis.patches import PatchSearch
 from vidstyle.temporal import propagation
 from vidstyle.temporal.driver import Checkpoint, SegmentBounds
 from vidstyle.types import Frame, to_float
@@ -101,8 +102,7 @@ def test_video_matches_cpu_result(device, loss):
 def stylize_person(device, case):
     """Stylizes a portrait that enters a pan, at a size at which the network is pruned."""
     interval = 1 if case == "all pixels" else 2
-    # With the default seed, two patches tie within the rounding error.
-    engine = make_engine(device=device, working_size=48, keyframe_interval=interval, seed=1)
+    engine = make_engine(device=device, working_size=48, keyframe_interval=interval)
     portrait = resize(read_image(report.SAMPLES / "face.jpg"), (80, 80))
     wall = random_blocks(0, (80, 24))
     images = [np.hstack([wall, portrait])[:, 8 * t : 8 * t + 80] for t in range(4)]
@@ -411,10 +411,10 @@ def test_card_that_torch_cannot_use_gets_one_line(listing, visible, warnings, mo
 
 def test_patch_search_of_1080p_takes_few_calls():
     points = torch.rand(640 * 360, 2, generator=torch.Generator().manual_seed(0))
-    targets = torch.tensor([[0.0, 0.5], [1.0, 0.5]])
+    # The size of a batch depends on the number of targets, so there are as many as in a job.
+    targets = torch.tensor([[0.0, 0.5], [1.0, 0.5]]).repeat(PatchSearch().candidates // 2, 1)
+    arguments = points, targets, torch.zeros(len(targets)), torch.zeros(len(points))
     with FakeDevice("cuda") as device:
-        transport = SinkhornTransport(targets.to(FAKE), targets.to(FAKE), sigma=0.1)
-        damping = torch.zeros(len(points)).to(FAKE)
-        best = assign_patches(points.to(FAKE), targets.to(FAKE), transport.potential, damping).cpu()
-    assert 0 < device.counts["products"] < 100
-    assert (best == (points[:, 0] > 0.5)).float().mean() > 0.999
+        best = assign_patches(*(tensor.to(FAKE) for tensor in arguments)).cpu()
+    assert 10 < device.counts["products"] < 100
+    assert (best % 2 == (points[:, 0] > 0.5)).float().mean() > 0.999
