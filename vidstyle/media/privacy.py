@@ -53,7 +53,7 @@ _POSITION = re.compile(
     |\d[.,]\d\d(\d*\s*[°º˚\ufffd]\W*|\d{2,}\s*[°º˚\ufffd]\D{0,20})
         \d+[.,]\d{2,}\s*[°º˚\ufffd]  # 54.32°, 1.23°
     |[+-]\d\d(\d\d){0,2}(\.\d+[+-]\d{3}|[+-]\d{3,7}/(?!\d))  # ISO 6709: +54.32+001.23/
-    |^\W*\d{1,3}[.,]\d{4,}\W+\d{1,3}[.,]\d{4,}\W*$  # nothing but two precise numbers
+    |^\W*\d{1,3}[.,]\d{3,}(?<![.,]\d00)\W+\d{1,3}[.,]\d{3,}\W*$  # nothing but two precise numbers
     """,
     re.VERBOSE,
 )

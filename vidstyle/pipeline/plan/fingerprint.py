@@ -17,14 +17,13 @@ import numpy as np
 from vidstyle.config.recorded import list_recorded
 from vidstyle.config.sections import FLAG_TABLE
 from vidstyle.config.settings import Look, Settings
-from vidstyle.config.values import MODELS
 from vidstyle.engine import find_palette
 from vidstyle.media.decoding.source import Source
 from vidstyle.media.images.borders import crop_border
 from vidstyle.media.images.files import read_style
 from vidstyle.media.user_inputs.masks import MaskSequence
 from vidstyle.media.user_inputs.paintings import Paintings, are_all_styles, find_lender
-from vidstyle.networks.weights import weights_file
+from vidstyle.networks.weights import HUB_MODELS, weights_file
 from vidstyle.paths import hash_file
 from vidstyle.pipeline.job.preparation import PreparedJob
 from vidstyle.pipeline.plan.scans import ScannedShot, closes_loop
@@ -51,10 +50,10 @@ def hash_weights(model: str) -> str:
 
 def _describe_model(aliases: dict[str, str], model: str) -> str:
     """Returns a digest of all weights of a model. A download is verified, and never changes."""
-    start = hash_weights(model)[:16]
-    if model in MODELS:
+    start, file = hash_weights(model)[:16], weights_file(model)
+    if file.parent.name in (revision for _, revision in HUB_MODELS.values()):
         return start
-    whole = hash_file(weights_file(model))[:16]
+    whole = hash_file(file)[:16]
     if aliases.get(start) == "":
         aliases[start] = whole
     return start if aliases.get(start) == whole else whole
