@@ -8,6 +8,7 @@ import cv2
 import numpy as np
 import pytest
 
+from benchmarks import cuts as benchmark
 from tests.clips import make_clip, read_frames
 from tests.pipeline.helpers import FAST_KEYWORDS
 from tests.scenes import Scene, procedural_image
@@ -16,6 +17,7 @@ from vidstyle.config.sections import SourceSettings
 from vidstyle.config.settings import Settings
 from vidstyle.errors import UsageError
 from vidstyle.media.decoding.source import open_source
+from vidstyle.media.images.files import read_image
 from vidstyle.shots.cuts import split_shots
 from vidstyle.shots.scan import scan_shot
 from vidstyle.types import Frame
@@ -100,12 +102,13 @@ def test_shot_ends_where_a_letterbox_comes_or_goes() -> None:
 
 
 def test_motion_is_not_a_cut() -> None:
-    """Includes fast action, in which consecutive frames are uncorrelated."""
+    """Includes fast action, in which consecutive frames are uncorrelated, but have one palette."""
     for times in (1, 2, 5):
         assert cuts(repeat_frames(PAN[:12], times)) == []
         assert cuts(repeat_frames(FAST, times)) == []
     random = np.random.default_rng(0)
-    street = procedural_image(360, 640)
+    street = np.tile(procedural_image(72, 128), (5, 5, 1)) // 2
+    street += cv2.GaussianBlur(random.integers(0, 128, street.shape, np.uint8), (0, 0), 1)
     action = []
     for _ in range(50):
         top, left = random.integers(0, (288, 512))
@@ -201,3 +204,47 @@ def test_cuts_none_applies_in_memory() -> None:
         return [*stylizer.video(PAN[:2] + OTHER[:2])][-1]
 
     assert not np.array_equal(last_frame(), last_frame(cuts="none"))
+
+
+@pytest.fixture(scope="module")
+def footage() -> list[list[np.ndarray]]:
+    clips = (read_frames(MEDIA / f"{name}.mp4")[:10] for name in ("clip", "cockatoo", "city"))
+    return [[*map(benchmark.fit, clip)] for clip in clips]
+
+
+def test_cuts_are_found_behind_overlays_across_blends_and_between_photos(footage) -> None:
+    for kind, video, expected in benchmark.list_cases(footage):
+        found = cuts(video)
+        assert len(found) == len(expected), kind
+        assert np.allclose(found, expected, atol=kind == "one blended frame"), kind
+
+
+def test_each_photo_of_a_long_series_is_a_shot() -> None:
+    files = [MEDIA / "photo.jpg", MEDIA / "face.jpg", *sorted(MEDIA.glob("styles/*.jpg"))]
+    photos = [benchmark.fit(read_image(file)) for file in files]
+    assert cuts(photos) == [*range(1, len(photos))]
+
+
+def test_whip_pan_is_not_a_cut() -> None:
+    street = cv2.resize(read_image(MEDIA / "photo.jpg"), (900, 500))
+    speeds = [1] * 5 + [12, 45, 80, 80, 80, 45, 12] + [1] * 5
+    pairs = zip(speeds, np.cumsum(speeds), strict=True)
+    assert cuts([cv2.blur(street, (1 + v // 2, 1))[200:344, x : x + 256] for v, x in pairs]) == []
+
+
+@pytest.mark.parametrize("ground", [0, 240])
+def test_drawn_figure_that_jumps_is_not_a_cut(ground: int) -> None:
+    def draw(x: int, arm_y: int) -> np.ndarray:
+        image = cv2.circle(np.full((144, 256, 3), ground, np.uint8), (x, 80), 36, (220, 60, 40), -1)
+        return cv2.line(image, (x - 50, arm_y), (x + 50, 160 - arm_y), (90, 90, 90), 4)
+
+    assert cuts([draw(60 + t, 60) for t in range(5)] + [draw(190 + t, 110) for t in range(5)]) == []
+
+
+@pytest.mark.parametrize("gap_px", [0, 2])
+def test_shot_that_begins_with_a_long_subtitle_keeps_its_letterbox(footage, gap_px: int) -> None:
+    video = [np.pad(image[24:-24], ((24, 24), (4, 4), (0, 0))) for image in footage[0]]
+    for image in video[:6]:
+        image[120 + gap_px : 130, 16:-16:3] = 255
+    (shot,) = ([*shot.frames] for shot in split_shots(to_frames(video)))
+    assert all(frame.active_area[0] == slice(24, 120) for frame in shot)

@@ -1,24 +1,21 @@
 """Shot boundary detection.
 
-There is a cut between two frames if they are uncorrelated, and much less correlated than the pairs
-of frames before and after. The second condition rejects fast action, in which no pair is
-correlated, though not the start and end of such action. Frames are high-pass filtered first, so
-that flashes, fades and lighting have no effect.
+There is a cut between two frames if much of their detail finds no match, and the change stands out
+from the changes before and after. The second condition rejects fast action, though not the abrupt
+start and end of such action. Unrelated photos need not stand out.
 
 A shot also ends where a stable letterbox comes or goes. No other module searches for letterboxes.
 """
 
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
+from fractions import Fraction
 from itertools import chain, groupby, islice
 from statistics import fmean
 
-import cv2
 import numpy as np
 
 from vidstyle.concurrency import parallel_map
-from vidstyle.ops.filters import gaussian_blur, high_pass
-from vidstyle.ops.resize import resize
 from vidstyle.shots.black import is_black
 from vidstyle.shots.letterbox import (
     STABLE_LETTERBOX_FRAMES,
@@ -28,32 +25,46 @@ from vidstyle.shots.letterbox import (
     find_active_area,
     measure_lines,
 )
-from vidstyle.types import FloatArray, Frame, ImageUint8, Shot
+from vidstyle.shots.likeness import (
+    MAX_BLANK_STD,
+    MAX_NOISE_GREY_LEVELS,
+    Thumbnail,
+    keeps_background,
+    make_thumbnail,
+    measure_color_change,
+    measure_palette_change,
+    measure_unmatched,
+)
+from vidstyle.types import Frame, Shot
 
-_THUMBNAIL_SIZE = (64, 64)
-"""(height, width), in pixels, of the grey thumbnails by which frames are compared."""
-_CENTER = np.s_[8:-8, 8:-8]
-"""The part of a thumbnail that is searched for in the next thumbnail. The margin around this part
-is the largest motion that the search can follow."""
-_HIGH_PASS_SIGMA_PX = 2
-"""Standard deviation, in thumbnail pixels, of the blur that separates detail from lighting."""
-_MAX_CUT_CORRELATION = 0.25
-"""Correlation from which two frames always belong to one shot. In twelve test clips, frames of
-different shots reach at most 0.18."""
-_MIN_CORRELATION_RATIO = 2.5
-"""Factor by which the mean correlation of the neighbouring pairs of frames must exceed the
-correlation across a cut. With a lower factor, fast action gives false cuts."""
-_MAX_CUT_UNCHANGED_FRACTION = 0.9
-"""Largest fraction of thumbnail pixels that may stay unchanged across a cut. If more pixels stay,
-the background is still there, as when a subject enters a black stage."""
-MAX_BLANK_STD = 1.0
-"""Standard deviation, in 8-bit grey levels, below which a frame is blank, as in a fade through
-black."""
+_MIN_UNMATCHED = 0.5
+"""Smallest unmatched fraction across a cut. Bars, banners and subtitles match in both shots."""
+_MIN_RISE = 0.46
+"""Rise of the unmatched fraction over the mean of the two neighbouring pairs that marks a cut."""
+_UNKNOWN_UNMATCHED = 0.3
+"""The unmatched fraction that stands in for a pair beyond the first or the last frame."""
+_UNRELATED_UNMATCHED = 0.955
+"""Unmatched fraction above which two frames share nothing, so that their colours decide."""
+_MIN_COLOR_RATIO = 1.45
+"""Factor by which a cut in fast action changes the colours more than the neighbouring pairs do."""
+_MIN_LASTING_FRACTION = 0.8
+"""Fraction of a change that must remain if a frame beside it is skipped, unlike in a flash."""
+_MIN_PHOTO_UNMATCHED, _MIN_PHOTO_PALETTE_RATIO = 0.92, 0.35
+"""Smallest unmatched fraction among unrelated photos, and smallest change of their palette relative
+to the standard deviation of their colours."""
+_MIN_BLEND_SHARE, _MIN_BLEND_DIRECTNESS = 0.2, 0.95
+"""A frame is a blend of its neighbours if it takes this share of their difference to each, and the
+difference is this fraction of the two steps together."""
 _MAX_FADE_STEP = 16
 """Largest mean absolute difference, in 8-bit grey levels, between a blank frame and the next frame
 of a fade."""
-_MAX_DUPLICATE_DIFFERENCE = 0.5
-"""Mean absolute difference, in 8-bit grey levels, up to which a frame is a duplicate."""
+_MIN_DIM_SHOT_STD, _MIN_DIM_CUT_RATIO = 0.25, 3
+"""Contrast, in 8-bit grey levels, from which a nearly black frame can begin a shot, and the factor
+by which the contrast must then have dropped at once."""
+_MIN_HOLD_SECONDS = Fraction(1, 10)
+"""Time for which a picture must be repeated to count as calm, whatever change came before."""
+_REACH_GROUPS = 3
+"""Number of groups on each side of a group that decide whether a cut precedes it."""
 MAX_DUPLICATES = 7
 """Most consecutive repetitions of a frame that animation or a conversion of the frame rate
 explains."""
@@ -64,14 +75,24 @@ class _FrameGroup:
     """A distinct frame and the duplicate or blank frames that follow it."""
 
     frames: list[Frame]
-    thumbnail: FloatArray
-    """Grey thumbnail of the group's first frame, `_THUMBNAIL_SIZE` in [0, 255], by which cuts are
-    detected. A group that starts with a blank frame keeps the thumbnail of the group before."""
+    thumbnail: Thumbnail
+    """Thumbnail of the first frame. A group that starts blank keeps that of the group before."""
     lines: LineGreyLevels
     """The grey levels of the rows and columns of the group's first frame, to find a letterbox."""
-    correlation: float | None
-    """Correlation of the thumbnail with the previous group's thumbnail. None for the first
-    group."""
+    is_opening_card: bool = False
+    """Whether the video has shown nothing but one flat colour so far."""
+    follows_cut: bool = False
+    unmatched: dict[int, float] = field(default_factory=dict)
+    """The distance of an earlier group → the result of `measure_unmatched`, once it is needed."""
+
+    @property
+    def seconds(self) -> Fraction:
+        """The time from the first frame to the last."""
+        return abs(self.frames[-1].time - self.frames[0].time)
+
+
+type _Window = dict[int, _FrameGroup]
+"""Position relative to a group → the group there, as far as the video reaches."""
 
 
 def split_shots(frames: Iterable[Frame], runs_ahead: bool = False) -> Iterator[Shot]:
@@ -81,13 +102,14 @@ def split_shots(frames: Iterable[Frame], runs_ahead: bool = False) -> Iterator[S
     Dissolves are not detected. A frame has its shot's letterbox in `Frame.active_area`, from the
     first frame on that is bright enough to show the letterbox.
 
-    Frames are read lazily, with a lookahead of up to 16 frames, or 40 where a letterbox begins.
+    Frames are read lazily, with a lookahead of up to 40 frames, or 64 where a letterbox begins.
     Advancing to the next shot discards the unread frames of the current shot.
 
     Args:
         runs_ahead: whether a pool measures the frames, which adds a frame of lookahead per thread.
     """
-    groups = _group_duplicates((parallel_map if runs_ahead else map)(_measure_frame, frames))
+    singles = (parallel_map if runs_ahead else map)(_measure_frame, frames)
+    groups = _mark_cuts(_group_duplicates(singles))
     shots = groupby(_assign_shot_indices(groups), key=lambda pair: (pair[0], pair[1].section))
     for index, (_, members) in enumerate(shots):
         shot = (frame for _, frame in members)
@@ -116,13 +138,15 @@ def _assign_shot_indices(groups: Iterator[_FrameGroup]) -> Iterator[tuple[int, F
         ahead = ahead or [*islice(groups, 1)]
         following = ahead[0] if ahead else None
         pair = group.lines, (following or group).lines  # a single frame may be a flash
-        is_cut = previous is not None and _is_cut(previous, group, following)
+        is_cut = group.follows_cut
         if is_cut or (area and all(fills_letterbox(lines, area) for lines in pair)):
             is_cut, area, has_moving_letterbox = True, None, False
         own_area = None if has_moving_letterbox else find_active_area(group.lines)
         if own_area and own_area != area and not fills_letterbox(pair[1], own_area):
             letterbox_comes = previous is not None and fills_letterbox(previous.lines, own_area)
-            if letterbox_comes or area is None:
+            # A subtitle or a fade can have hidden the bars of one axis, or of both.
+            known = zip(area or (), own_area, strict=False)
+            if letterbox_comes or all(old == new or not old.start for old, new in known):
                 has_moving_letterbox = does_letterbox_move(read_window(group))
                 if not has_moving_letterbox:
                     is_cut, area = is_cut or letterbox_comes, own_area
@@ -133,29 +157,79 @@ def _assign_shot_indices(groups: Iterator[_FrameGroup]) -> Iterator[tuple[int, F
             yield shot_index, replace(frame, active_area=area) if area else frame
 
 
-def _is_cut(previous: _FrameGroup, group: _FrameGroup, following: _FrameGroup | None) -> bool:
-    """Returns whether there is a cut between `previous` and `group`.
+def _mark_cuts(groups: Iterator[_FrameGroup]) -> Iterator[_FrameGroup]:
+    """Sets `follows_cut` of each group."""
+    window = dict(enumerate(islice(groups, _REACH_GROUPS + 1)))
+    while 0 in window:
+        is_past_blend = -1 in window and window[-1].follows_cut and _is_blend(window, -1)
+        if -1 in window and not is_past_blend:
+            window[0].follows_cut = _is_cut(window, 0) or (
+                _is_blend(window, 0) and _is_cut(window, 1)
+            )
+        yield window[0]
+        window = {offset - 1: group for offset, group in window.items() if offset > -_REACH_GROUPS}
+        window.update(enumerate(islice(groups, 1), _REACH_GROUPS))
 
-    If `group` is an outlier between two frames that match, there is no cut, and
-    `following.correlation` is overwritten by the correlation of `following` with `previous`.
-    """
-    if group.correlation is None or group.correlation >= _MAX_CUT_CORRELATION:
+
+def _is_cut(window: _Window, later: int) -> bool:
+    """Returns whether a cut lies between the groups at the positions -1 and `later`."""
+
+    def measure(*pairs: tuple[int, int]) -> list[float]:
+        return [_measure_pair(window, *pair) for pair in pairs if window.keys() >= {*pair}]
+
+    before, after = window[-1].thumbnail, window[later].thumbnail
+    if window[-1].is_opening_card:  # it ends with a cut, unless it fades
+        is_fading = np.abs(after.grey - before.grey).mean() < _MAX_FADE_STEP
+        return not (is_fading or is_black(before.grey.astype(np.uint8)))
+    (unmatched,) = measure((-1, later))
+    if unmatched < _MIN_UNMATCHED or keeps_background(before, after):
         return False
-    is_unchanged = np.abs(group.thumbnail - previous.thumbnail) <= _MAX_DUPLICATE_DIFFERENCE
-    if is_unchanged.mean() > _MAX_CUT_UNCHANGED_FRACTION:
+    is_unrelated = unmatched > _UNRELATED_UNMATCHED
+    across = measure((-2, later), (-1, later + 1))
+    if not is_unrelated:  # two related frames are a flash, and two unrelated ones a short shot
+        across += measure((-3, later), (-1, later + 2))
+    if min(across, default=1) < _MIN_LASTING_FRACTION * unmatched:
         return False
-    if following is not None:
-        across = _correlation(previous.thumbnail, following.thumbnail)
-        if across > max(_MAX_CUT_CORRELATION, following.correlation or 0):
-            following.correlation = across
-            return False
-    around = [other.correlation for other in (previous, following) if other and other.correlation]
-    return fmean(around or [1]) > _MIN_CORRELATION_RATIO * group.correlation
+    pairs = [pair for pair in ((-2, -1), (later, later + 1)) if window.keys() >= {*pair}]
+    is_held = {side: window[side].seconds >= _MIN_HOLD_SECONDS for side in (-1, later)}
+    around = [0 if any(map(is_held.get, pair)) else _measure_pair(window, *pair) for pair in pairs]
+    if unmatched - fmean([*around, _UNKNOWN_UNMATCHED, _UNKNOWN_UNMATCHED][:2]) > _MIN_RISE:
+        return True
+    usual = max((_measure_colors(window, *pair) for pair in pairs), default=0)
+    if is_unrelated and _measure_colors(window, -1, later) > _MIN_COLOR_RATIO * usual:
+        return True
+    limit = _MIN_PHOTO_PALETTE_RATIO * fmean([before.colors.std(), after.colors.std()])
+    are_photos = min(unmatched, *across, *around) > _MIN_PHOTO_UNMATCHED
+    return are_photos and not later and measure_palette_change(before, after) > limit
+
+
+def _is_blend(window: _Window, position: int) -> bool:
+    """Returns whether a frame mixes its neighbours, as after a conversion of the frame rate."""
+    before, after = position - 1, position + 1
+    if not (before in window and after in window and len(window[position].frames) == 1):
+        return False
+    steps = _measure_colors(window, before, position), _measure_colors(window, position, after)
+    whole = _measure_colors(window, before, after)
+    return min(steps) > _MIN_BLEND_SHARE * whole and whole > _MIN_BLEND_DIRECTNESS * sum(steps)
+
+
+def _measure_pair(window: _Window, earlier: int, later: int) -> float:
+    known = window[later].unmatched
+    if later - earlier not in known:
+        thumbnails = window[earlier].thumbnail, window[later].thumbnail
+        known[later - earlier] = (
+            0 if thumbnails[0] is thumbnails[1] else measure_unmatched(*thumbnails)
+        )
+    return known[later - earlier]
+
+
+def _measure_colors(window: _Window, earlier: int, later: int) -> float:
+    return measure_color_change(window[earlier].thumbnail, window[later].thumbnail)
 
 
 def _measure_frame(frame: Frame) -> _FrameGroup:
     """Returns a group of one frame, with all that does not depend on other frames."""
-    return _FrameGroup([frame], _thumbnail(frame.rgb), measure_lines(frame.rgb), None)
+    return _FrameGroup([frame], make_thumbnail(frame.rgb), measure_lines(frame.rgb))
 
 
 def _group_duplicates(singles: Iterator[_FrameGroup]) -> Iterator[_FrameGroup]:
@@ -163,37 +237,20 @@ def _group_duplicates(singles: Iterator[_FrameGroup]) -> Iterator[_FrameGroup]:
     group = next(singles, None)
     if group is None:
         return
+    contrast = group.thumbnail.contrast
+    group.is_opening_card = contrast < MAX_BLANK_STD
     for single in singles:
-        thumbnail = group.thumbnail if _is_blank(single.thumbnail) else single.thumbnail
-        is_duplicate = np.abs(thumbnail - group.thumbnail).mean() <= _MAX_DUPLICATE_DIFFERENCE
+        earlier, contrast = contrast, single.thumbnail.contrast
+        is_dim = contrast > _MIN_DIM_SHOT_STD and is_black(single.thumbnail.grey.astype(np.uint8))
+        begins_dim_shot = is_dim and earlier > _MIN_DIM_CUT_RATIO * contrast  # unlike a fade
+        is_blank = contrast < MAX_BLANK_STD and not begins_dim_shot
+        thumbnail = group.thumbnail if is_blank else single.thumbnail
+        is_duplicate = np.abs(thumbnail.grey - group.thumbnail.grey).mean() <= MAX_NOISE_GREY_LEVELS
         if is_duplicate and len(group.frames) <= MAX_DUPLICATES:
             group.frames += single.frames
             continue
         yield group
-        correlation = 1.0 if is_duplicate else _correlation(group.thumbnail, thumbnail)
-        group = replace(single, thumbnail=thumbnail, correlation=correlation)
+        group = replace(
+            single, thumbnail=thumbnail, is_opening_card=group.is_opening_card and is_blank
+        )
     yield group
-
-
-def _thumbnail(image: ImageUint8) -> FloatArray:
-    """Returns the luma of an RGB image at `_THUMBNAIL_SIZE`, in [0, 255]."""
-    gray = cv2.cvtColor(image, cv2.COLOR_RGB2GRAY)
-    return np.asarray(resize(gray, _THUMBNAIL_SIZE, "area"), np.float32)
-
-
-def _is_blank(thumbnail: FloatArray) -> bool:
-    """Returns whether a thumbnail is one flat colour, apart from noise."""
-    return bool(gaussian_blur(thumbnail, _HIGH_PASS_SIGMA_PX).std() < MAX_BLANK_STD)
-
-
-def _correlation(previous: FloatArray, current: FloatArray) -> float:
-    """Returns the peak normalised cross-correlation of two high-pass filtered thumbnails.
-
-    If `previous` is blank, the result is 1 if `previous` is black or fades into `current`, else 0.
-    """
-    if _is_blank(previous):  # a plain opening card ends with a cut, unless the card fades
-        is_fading = np.abs(current - previous).mean() < _MAX_FADE_STEP
-        return float(is_fading or is_black(previous.astype(np.uint8)))
-    template = high_pass(previous, _HIGH_PASS_SIGMA_PX)[_CENTER]
-    detail = high_pass(current, _HIGH_PASS_SIGMA_PX)
-    return float(cv2.matchTemplate(detail, template, cv2.TM_CCOEFF_NORMED).max())

@@ -25,7 +25,7 @@ from vidstyle.ops.filters import gaussian_blur, max_channel
 from vidstyle.ops.resize import resize, shrink
 from vidstyle.ops.warp import out_of_view_mask, sample
 from vidstyle.shots.black import is_black_highlight, measure_highlight
-from vidstyle.shots.cuts import MAX_BLANK_STD
+from vidstyle.shots.likeness import MAX_BLANK_STD
 from vidstyle.types import AnyArray, FloatArray, Frame, ImageUint8
 
 _CELLS = 3, 3

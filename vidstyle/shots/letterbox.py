@@ -102,7 +102,7 @@ def _find_active_lines(grey_levels: ImageUint8) -> slice:
     count = grey_levels.shape[1]
     # Pair each line with its mirror image on the opposite side.
     medians, quartiles, _ = np.maximum(grey_levels, grey_levels[:, ::-1])
-    darker_peaks = np.minimum(grey_levels[2], grey_levels[2, ::-1])
+    darker_medians, _, darker_peaks = np.minimum(grey_levels, grey_levels[:, ::-1])
     first_lit = int(np.argmax(medians > MAX_BLACK_LEVEL))
     # The image beside the bars can count as black too, so the bars end at the sharpest edge.
     steps = np.diff(medians[: first_lit + _BLEED_PX].astype(int), prepend=medians[0])
@@ -116,8 +116,11 @@ def _find_active_lines(grey_levels: ImageUint8) -> slice:
         if inside <= 0 or count - 2 * thickness < _MIN_ACTIVE_PX:
             continue
         ringing = _MAX_RINGING_FRACTION * medians[thickness : thickness + _BLEED_PX + 1].max()
-        # A round object on black has no straight edge, which shows in the quartile.
-        grey_level = max(darker_peaks[:inside].max(), quartiles[inside - 1])
+        grey_level = darker_peaks[:inside].max()
+        # A round object on black has no straight edge, which shows in the quartile. So does a long
+        # subtitle, but that leaves a gap, or the other bar has an edge in the same place.
+        if darker_medians[thickness + _BLEED_PX] <= MAX_BLACK_LEVEL:
+            grey_level = max(grey_level, quartiles[inside - 1 : thickness].min())
         is_flat = np.ptp(medians[:inside]) <= _MAX_LETTERBOX_RANGE_GREY_LEVELS + ringing
         is_crisp = is_flat and steps[thickness] >= _MIN_EDGE_GREY_LEVELS
         is_beside_bright_image = (

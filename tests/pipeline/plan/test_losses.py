@@ -154,7 +154,9 @@ def test_all_weights_of_a_model_count(film, is_old, monkeypatch):
     torch.save(state, model)
     with monkeypatch.context() as patch:
         if is_old:
-            patch.setattr("vidstyle.pipeline.plan.fingerprint.HUB_MODELS", {"": ("", model.parent.name)})
+            patch.setattr(
+                "vidstyle.pipeline.plan.fingerprint.HUB_MODELS", {"": ("", model.parent.name)}
+            )
         film.run(model=model, end="1f")
     if is_old:
         write_as_1_8(film)

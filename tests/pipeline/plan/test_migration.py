@@ -12,9 +12,11 @@ import numpy as np
 import pytest
 
 from tests.pipeline.helpers import Interrupted, Recorder, make_style, read_stack, write_png
+from tests.pipeline.plan.workspaces import write_other_cuts
 from tests.pipeline.plan.workspaces.write import CASES, CLIP, DIRECTORY, FORMATS, SETTINGS, STYLE
 from vidstyle import UsageError, stylize
 from vidstyle.media.images.files import read_image
+from vidstyle.pipeline.workspace.directory import Workspace
 
 ROOT = Path(__file__).parents[3]
 FRAME_COUNT = 12
@@ -135,3 +137,20 @@ def test_conversion_waits_for_the_old_command(case, has_other_style, tmp_path):
     for _ in range(2):
         run(case, tmp_path, style, style_weight=0)
     assert not run(case, tmp_path).frames
+
+
+def test_workspace_of_1_8_keeps_its_cuts_while_its_input_is_unchanged(tmp_path):
+    workspace = unpack("other-cuts", tmp_path, 2)
+    frames = read_frames(workspace)
+
+    def count(**keywords):
+        """Returns the number of shots of a job, and the frames that it has stylized."""
+        keywords = write_other_cuts.SETTINGS | keywords | {"progress": Recorder()}
+        stylize(tmp_path / "in", ROOT / STYLE, tmp_path / "out.mp4", **keywords)
+        return len(Workspace(workspace).read_layout().shots), keywords["progress"].frames
+
+    assert count() == count(strength=0.9) == (2, [])
+    assert count(end="8f") == (1, [])
+    assert read_frames(workspace) == frames
+    assert count(cuts=["10f"], shots=[{"at": "9f", "keep_bars": False}]) == (3, [8, 9, 10, 11])
+    assert count(fresh=True, style_weight=0)[0] == 3

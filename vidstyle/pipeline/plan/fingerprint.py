@@ -145,8 +145,9 @@ class Fingerprinter:
         return shots
 
     def _apply_alias(self, shot: ScannedShot) -> ScannedShot:
-        is_stored = shot.unrounded_key in self._aliases
-        return shot._replace(frames_key=shot.unrounded_key) if is_stored else shot
+        if (letterbox_key := self._aliases.get(shot.unrounded_key)) is None:
+            return shot
+        return shot._replace(frames_key=shot.unrounded_key, letterbox_key=letterbox_key)
 
     def _describe_look(self, settings: Settings) -> dict[str, str]:
         """Returns the part of a fingerprint that all shots of a look share."""

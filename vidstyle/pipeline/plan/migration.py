@@ -124,13 +124,13 @@ def _complete_layout(workspace: Workspace) -> Layout:
     """Returns a workspace's layout, after adding what earlier releases have not recorded."""
     layout = workspace.read_layout()
     if "aliases" not in layout.model_fields_set:
-        fingerprints = (shot.fingerprint for shot in layout.shots)
-        digests = (values.get(name) for values in fingerprints for name in (FRAMES_NAME, "--model"))
-        layout.aliases = dict.fromkeys(filter(None, digests), "")
+        for values in (shot.fingerprint for shot in layout.shots):
+            layout.aliases[values.get("--model", "")] = ""
+            layout.aliases[values.get(FRAMES_NAME, "")] = values.get("letterbox", "")
         for file in workspace.directory.glob("scans/[!.]*.npz"):  # those of earlier jobs too
             with suppress(*_MANIFEST_ERRORS):
-                _, digest, _ = json.loads(str(read_arrays(file, "ignoring it")["record"]))
-                layout.aliases[str(digest)] = ""
+                _, digest, letterbox = json.loads(str(read_arrays(file, "ignoring it")["record"]))
+                layout.aliases[str(digest)] = str(letterbox)
     elif not (workspace.directory / FORMAT_1_MANIFEST).exists():
         return layout
     # Only `--keep-workspace` has left the frames of an encoded chunk.

@@ -15,7 +15,7 @@ from vidstyle.pipeline.job.preparation import PreparedJob
 from vidstyle.pipeline.job.tracked_masks import track_masks
 from vidstyle.pipeline.plan.fingerprint import Fingerprinter, stays_as_filmed
 from vidstyle.pipeline.plan.migration import migrate
-from vidstyle.pipeline.plan.scans import make_scan_key, scan_looks
+from vidstyle.pipeline.plan.scans import find_stored_cuts, make_scan_key, scan_looks
 from vidstyle.pipeline.workspace.directory import Workspace
 from vidstyle.pipeline.workspace.disk import list_names, translate_disk_errors
 from vidstyle.pipeline.workspace.frame_store import FrameStore
@@ -103,9 +103,11 @@ def _lay_out(
     fingerprinter = Fingerprinter(job, source, aliases)  # a download may fail, so it is first
     scanned = scan_looks(job, source, workspace.directory, progress)
     kinds = {list_scan_settings(look.settings): look.settings for look in job.list_looks()}
+    stored_key, starts = find_stored_cuts(job, source, workspace.directory)
+    scan_keys = (make_scan_key(job, source, settings, starts) for settings in kinds.values())
     layout = Layout(
         shots=fingerprinter.describe_shots(scanned),
-        scan_keys=[make_scan_key(job, source, settings) for settings in kinds.values()],
+        scan_keys=[*scan_keys, *filter(None, [stored_key])],
         encoding=describe_encoding(job, output_source),
         aliases=aliases,
     )

@@ -2,10 +2,12 @@
 
 import hashlib
 import logging
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from fractions import Fraction
 from functools import cache
+from itertools import product
 from pathlib import Path
 from typing import NamedTuple
 
@@ -18,7 +20,7 @@ from vidstyle.media.decoding.timeline import find_regular_rate, snap_to_frame_ra
 from vidstyle.pipeline.job.looks import locate_looks
 from vidstyle.pipeline.job.preparation import PreparedJob
 from vidstyle.pipeline.workspace.checkpoints import from_arrays, to_arrays
-from vidstyle.pipeline.workspace.disk import read_arrays, write_arrays
+from vidstyle.pipeline.workspace.disk import list_names, read_arrays, write_arrays
 from vidstyle.pipeline.workspace.layout import make_key
 from vidstyle.progress import Progress
 from vidstyle.shots.cuts import split_shots
@@ -66,20 +68,58 @@ def scan_looks(
     return [(scan_all(looks[look].settings)[number], look) for number, look in enumerate(chosen)]
 
 
-def make_scan_key(job: PreparedJob, source: Source, settings: Settings) -> str:
+def make_scan_key(job: PreparedJob, source: Source, settings: Settings, starts: list[int]) -> str:
     """Returns a digest of all that decides the scans of a job's input under a look's settings."""
+    method = list_scan_settings(settings), __version__, ScannedShot._fields, starts
+    return make_key([*_describe_input(job, source, settings), *method])
+
+
+def _describe_input(job: PreparedJob, source: Source, settings: Settings) -> list[object]:
     files = [*map(job.stamps.find_digest, dict.fromkeys(source.input_files))]
     selection = [getattr(settings, keyword) for keyword in SourceSettings.model_fields]
-    frame_format = source.info.kind, source.info.size, source.info.bytes_per_channel
-    method = list_scan_settings(settings), __version__, ScannedShot._fields
-    return make_key([files, selection, frame_format, *method])
+    return [files, selection, (source.info.kind, source.info.size, source.info.bytes_per_channel)]
+
+
+def find_stored_cuts(
+    job: PreparedJob, source: Source, directory: Path | None
+) -> tuple[str, list[int]]:
+    """Finds the shots into which 1.8.0 has divided a job's input. Other cuts would repaint them.
+
+    Returns:
+        The key of those scans, and the index of each shot's first frame. Both are empty if the
+        workspace has no such scans of the job's range, or of the whole input.
+    """
+    if directory is None or "none" in job.settings.cuts:
+        return "", []
+    names = set(list_names(directory / "scans"))
+    whole = {"start": None, "end": None}
+    for changes in {}, whole, {"cuts": ()}, whole | {"cuts": ()}:
+        description = _describe_input(job, source, job.settings.override(**changes))
+        for method in product([True, False], repeat=3):
+            key = make_key([*description, method, "1.8.0"])
+            if f"{key}-{0:07}.npz" not in names:
+                continue
+            numbers, starts = job.override(**changes).open_source().numbers, [0]
+            while starts[-1] < len(numbers):
+                arrays = read_arrays(_name_scan(directory, key, starts[-1]), "ignoring it")
+                if not arrays:
+                    break
+                scan, *_ = from_arrays(tuple[ShotScan, str, str], arrays)
+                starts.append(starts[-1] + max(len(scan.frames), 1))
+            if starts.pop() == len(numbers):
+                return key, [bisect_left(source.numbers, numbers[start]) for start in starts]
+    return "", []
+
+
+def _name_scan(directory: Path, key: str, start: int) -> Path:
+    return directory / "scans" / f"{key}-{start:07}.npz"
 
 
 def scan_shots(
     job: PreparedJob, source: Source, settings: Settings, directory: Path | None, progress: Progress
 ) -> Iterator[ScannedShot]:
     """Lazily yields each shot: read from the workspace `directory`, or scanned and saved there."""
-    info = source.info
+    info, (_, starts) = source.info, find_stored_cuts(job, source, directory)
     digests: dict[int, bytes] = {}
     # The input's times are all snapped or all as stored, so each shot's are snapped for its key.
     find_rate = cache(lambda: find_regular_rate(source.times, info.rate))
@@ -87,7 +127,8 @@ def scan_shots(
     def read_frames() -> Iterator[Frame]:
         for frame, digests[frame.index] in source.digested_frames():
             progress.stage(f"scanning frame {info.number + frame.index}")
-            yield frame
+            section = frame.section + bisect_right(starts, frame.index)
+            yield replace(frame, section=section, detect_cuts=False) if starts else frame
 
     def scan(frames: Iterable[Frame]) -> ScannedShot:
         areas: list[object] = []
@@ -111,10 +152,10 @@ def scan_shots(
 
     # Cuts depend on the frames before them, so a missing scan needs the video from its start.
     shots = split_shots(read_frames(), runs_ahead=True)
-    key = make_scan_key(job, source, settings)
+    key = make_scan_key(job, source, settings, starts)
     start = 0
     while start < info.frames:
-        file = directory and directory / "scans" / f"{key}-{start:07}.npz"
+        file = directory and _name_scan(directory, key, start)
         scanned = file and from_arrays(ScannedShot, read_arrays(file, "scanning the shot again"))
         if not (scanned and scanned.scan.first == start < scanned.scan.frames.stop <= info.frames):
             shot = next(shot for shot in shots if shot.first == start)

@@ -77,8 +77,8 @@ class Layout(BaseModel):
     converted: frozenset[str] = frozenset()
     """The keys and chunk names of the files of format 1 that no job has reused yet."""
     aliases: dict[str, str] = {}
-    """The digests of frames and of weights under which 1.8.0 has stored shots. That version hashed
-    only the start of the weights, so their digest maps to that of the whole file, once known."""
+    """The digests under which 1.8.0 has stored shots. That of frames maps to their letterbox's.
+    That of the start of some weights maps to the digest of their whole file, once that is known."""
 
     @field_serializer("protected", "converted")
     def _sort(self, items: frozenset[Any]) -> list[Any]:

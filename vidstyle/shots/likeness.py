@@ -1,0 +1,127 @@
+"""Measures how much two frames differ, for the detection of cuts.
+
+All detail gets the same contrast, so that no strong edge outvotes the rest, and lighting has no
+effect. What rests in both frames, such as a banner or the edge of a bar, counts little.
+"""
+
+from typing import Any, NamedTuple
+
+import cv2
+import numpy as np
+
+from vidstyle.ops.filters import gaussian_blur
+from vidstyle.ops.resize import resize
+from vidstyle.types import FloatArray, ImageUint8
+
+MAX_BLANK_STD = 1.0
+"""Standard deviation, in 8-bit grey levels, below which a frame is blank, as in a fade."""
+MAX_NOISE_GREY_LEVELS = 0.5
+"""Difference between two thumbnails up to which a pixel, or on average a frame, is unchanged."""
+_THUMBNAIL_SIZE = 72, 128
+"""(height, width) of the thumbnail of a landscape frame, in pixels."""
+_CELL_PX = 4
+"""Side of the cells of a thumbnail by which colours are compared."""
+_DETAIL_SIGMAS_PX = 0.6, 1.5
+"""Sigmas of the two Gaussians between which a thumbnail's detail lies."""
+_WINDOW_SIGMA_PX = 3
+"""Sigma of the Gaussian window in which detail is correlated."""
+_MIN_MATCH_CORRELATION, _MIN_REST_CORRELATION = 0.6, 0.9
+"""Local correlation from which detail matches, and from which it rests if it has not moved."""
+_REST_WEIGHT = 0.2
+"""Weight of resting detail in the textured area. With 0, a new subtitle would be a cut."""
+_NEGLIGIBLE_UNMATCHED = 0.05
+"""Unmatched fraction below which no further match is searched for."""
+_PRIOR_AREA_PX = 100
+"""Matching area that is added to every frame's textured area, so that a few specks are no cut."""
+_MAX_UNCHANGED_FRACTION = 0.9
+"""Fraction of unchanged pixels above which the background is still there, as on a black stage."""
+_MAX_FIGURE_FILL, _MAX_FIGURE_PALETTE_RATIO = 0.85, 0.4
+"""A figure that jumps changes less than this fraction of its bounding box, and changes the palette
+by less than this fraction of the change of the colours."""
+_LUMA_AND_CHROMA = np.array([[0.3, 0.7, -0.3], [0.59, -0.59, -0.59], [0.11, -0.11, 0.89]])
+"""Matrix from RGB to Y, R − Y and B − Y."""
+
+
+class Thumbnail(NamedTuple):
+    """A frame as it is compared. All values but `detail` are in 8-bit grey levels."""
+
+    grey: FloatArray
+    detail: FloatArray
+    """Band-pass filtered `grey`, with a local mean magnitude of about 1 wherever it has texture."""
+    colors: FloatArray
+    """The mean RGB of each cell."""
+    palette: FloatArray
+    """The luma and the two chromas of all cells, (N, 3), each sorted by itself."""
+    contrast: float
+    """The standard deviation of `grey`, without noise."""
+
+
+def make_thumbnail(image: ImageUint8) -> Thumbnail:
+    """Returns the thumbnail of an RGB image of any size."""
+    height, width = _THUMBNAIL_SIZE[:: 1 if image.shape[0] <= image.shape[1] else -1]
+    mode = "area" if image.shape[0] >= height else "bilinear"
+    rgb = np.asarray(resize(image, (height, width), mode), np.float32)
+    grey = cv2.cvtColor(rgb, cv2.COLOR_RGB2GRAY)
+    fine, coarse = (gaussian_blur(grey, sigma) for sigma in _DETAIL_SIGMAS_PX)
+    detail = fine - coarse
+    detail /= gaussian_blur(np.abs(detail), _DETAIL_SIGMAS_PX[1]) + 0.1 + 0.01 * grey.std()
+    colors = resize(rgb, (height // _CELL_PX, width // _CELL_PX), "area")
+    palette = np.sort(colors.reshape(-1, 3) @ _LUMA_AND_CHROMA, axis=0)
+    contrast = float(gaussian_blur(grey, _WINDOW_SIGMA_PX).std())
+    return Thumbnail(grey, detail, colors, palette, contrast)
+
+
+def measure_unmatched(first: Thumbnail, second: Thumbnail) -> float:
+    """Returns the fraction of the textured area that finds no match in the other frame."""
+    earlier, later = first.detail, second.detail
+    area = 2 * gaussian_blur(earlier**2 + later**2, _WINDOW_SIGMA_PX).clip(0, 0.5)
+    best = _correlate(earlier, later)
+    total = (np.where(best < _MIN_REST_CORRELATION, 1, _REST_WEIGHT) * area).sum() + _PRIOR_AREA_PX
+    for align in _follow_flow, _follow_pan:
+        if area[best < _MIN_MATCH_CORRELATION].sum() > _NEGLIGIBLE_UNMATCHED * total:
+            best = np.maximum(best, _correlate(align(earlier, later), later))
+    return float(area[best < _MIN_MATCH_CORRELATION].sum() / total)
+
+
+def _follow_flow(earlier: FloatArray, later: FloatArray) -> FloatArray:
+    """Warps the detail of a thumbnail to that of a later one, along the optical flow."""
+    estimator: Any = cv2.DISOpticalFlow.create(cv2.DISOPTICAL_FLOW_PRESET_ULTRAFAST)
+    estimator.setFinestScale(1)
+    images = (cv2.convertScaleAbs(detail, alpha=50, beta=128) for detail in (later, earlier))
+    mode = cv2.INTER_LINEAR | cv2.WARP_RELATIVE_MAP
+    maps: Any = estimator.calc(*images, None), None
+    return np.asarray(cv2.remap(earlier, maps[0], maps[1], mode, borderMode=cv2.BORDER_REPLICATE))
+
+
+def _follow_pan(earlier: FloatArray, later: FloatArray) -> FloatArray:
+    """Shifts the detail of a thumbnail to that of a later one, further than the flow reaches."""
+    (x, y), _ = cv2.phaseCorrelate(earlier, later)
+    return np.asarray(cv2.warpAffine(earlier, np.array([[1, 0, x], [0, 1, y]]), later.shape[::-1]))
+
+
+def measure_color_change(first: Thumbnail, second: Thumbnail) -> float:
+    """Returns the mean change of the cells' colours, in 8-bit grey levels."""
+    return float(np.abs(first.colors - second.colors).max(axis=2).mean())
+
+
+def measure_palette_change(first: Thumbnail, second: Thumbnail) -> float:
+    """Returns the change of the colours, wherever in the frames they lie, in 8-bit grey levels."""
+    return float(np.abs(first.palette - second.palette).mean(axis=0).sum())
+
+
+def keeps_background(first: Thumbnail, second: Thumbnail) -> bool:
+    """Returns whether only a figure has entered or jumped, before a background that rests."""
+    if (np.abs(first.grey - second.grey) <= MAX_NOISE_GREY_LEVELS).mean() > _MAX_UNCHANGED_FRACTION:
+        return True
+    tolerance = 1 + 0.02 * np.maximum(first.colors, second.colors).max(axis=2)
+    is_changed = np.abs(first.colors - second.colors).max(axis=2) > tolerance
+    _, _, width, height = cv2.boundingRect(is_changed.astype(np.uint8))
+    limit = _MAX_FIGURE_PALETTE_RATIO * measure_color_change(first, second)
+    is_sparse = is_changed.sum() < _MAX_FIGURE_FILL * width * height
+    return bool(is_sparse and measure_palette_change(first, second) < limit)
+
+
+def _correlate(first: FloatArray, second: FloatArray) -> FloatArray:
+    """Returns the local correlation of two planes, which is 1 only where they are equal."""
+    energy = gaussian_blur(first**2 + second**2, _WINDOW_SIGMA_PX)
+    return 2 * gaussian_blur(first * second, _WINDOW_SIGMA_PX) / (energy + 1e-3)
