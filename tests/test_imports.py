@@ -43,7 +43,7 @@ PART_LEVELS = {
         {"segments"},
         {"scheduler"},
         {"run"},
-        {"batch"},
+        {"batch", "conform"},
         {"preview"},
     ],
 }

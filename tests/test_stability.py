@@ -23,7 +23,7 @@ ROOT = Path(__file__).parent.parent
 COMMAND_FLAGS = """
 -h --help --help-all --version -o --output -y --overwrite -q --quiet -v --verbose --preview
 --preview-shots --export-keyframes --batch --preset --config --fresh --keep-workspace --workers
---format
+--format --conform
 """
 SETTINGS = """
 style_weight style_scale style_blend style_schedule style_fade keyframes recolor_style
@@ -40,6 +40,7 @@ JOB_OPTIONS = "preset overwrite fresh keep_workspace progress workers keywords"
 PARAMETERS = {
     "stylize": f"source style output * {JOB_OPTIONS}",
     "stylize_batch": f"directory style output_directory * format {JOB_OPTIONS}",
+    "conform": "source style output * preset progress keywords",
     "Stylizer": "style * preset keywords",
     "Stylizer.__call__": "self image * mask on_step",
     "Stylizer.video": "self frames * fps mask keyframes on_step",

@@ -27,6 +27,7 @@ from vidstyle.progress import Progress, Step
 
 if TYPE_CHECKING:
     from vidstyle.pipeline.batch.batch_jobs import stylize_batch
+    from vidstyle.pipeline.conform.step import conform
     from vidstyle.pipeline.run import stylize
     from vidstyle.stylizer import Stylizer
 
@@ -43,12 +44,14 @@ __all__ = [
     "WeightsError",
     "WorkspaceError",
     "__version__",
+    "conform",
     "stylize",
     "stylize_batch",
 ]
 
 _LAZY_IMPORTS = {
     "Stylizer": "vidstyle.stylizer",
+    "conform": "vidstyle.pipeline.conform.step",
     "stylize": "vidstyle.pipeline.run",
     "stylize_batch": "vidstyle.pipeline.batch.batch_jobs",
 }

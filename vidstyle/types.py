@@ -121,6 +121,8 @@ class Frame:
     """Whether a detected cut may start a shot at this frame."""
     active_area: Region = WHOLE_IMAGE
     """The part of the frame between the letterbox bars, which `split_shots` finds."""
+    cells: ImageUint8 | None = field(default=None, repr=False)
+    """The grey levels of a coarse grid, (C,), from `split_shots`, to recognise the frame by."""
 
     @cached_property
     def rgb(self) -> ImageUint8:

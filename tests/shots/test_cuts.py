@@ -225,6 +225,13 @@ def test_each_photo_of_a_long_series_is_a_shot() -> None:
     assert cuts(photos) == [*range(1, len(photos))]
 
 
+def test_animation_on_fours_and_grain_are_not_cuts(footage) -> None:
+    assert cuts(repeat_frames(footage[1][::3], 4)) == []
+    sky = np.linspace(60, 120, 144)[:, None, None] * np.ones((256, 3))
+    grain = np.random.default_rng(0).normal(0, 1, (4, 144, 256, 1))
+    assert cuts(repeat_frames([*np.uint8(sky + grain)], 8)) == []
+
+
 def test_whip_pan_is_not_a_cut() -> None:
     street = cv2.resize(read_image(MEDIA / "photo.jpg"), (900, 500))
     speeds = [1] * 5 + [12, 45, 80, 80, 80, 45, 12] + [1] * 5

@@ -11,7 +11,7 @@ from itertools import product
 from pathlib import Path
 
 from vidstyle.cli.arguments import Parser, list_presets, settings_of
-from vidstyle.config.flags import flag_values, format_path, quote_words
+from vidstyle.config.flags import flag_values, format_flags, format_path, quote_words
 from vidstyle.console import format_duration, log_to_terminal
 from vidstyle.errors import UsageError, translate_memory_errors
 from vidstyle.paths import advise_directory, identify_file, to_path, to_paths
@@ -25,16 +25,18 @@ _PREVIEW_PRESETS = "balanced,bold,motifs,broad-strokes,small-strokes,own-colors"
 
 
 @translate_memory_errors()
-def dispatch(arguments: argparse.Namespace, progress: Progress) -> str:
-    """Runs the action that the flags select, and returns a summary for the user."""
+def dispatch(arguments: argparse.Namespace, progress: Progress) -> list[str]:
+    """Runs the action that the flags select, and returns the lines of a summary for the user."""
     if arguments.preview:
-        return _run_preview(arguments, progress)
+        return [_run_preview(arguments, progress)]
     if arguments.preview_shots:
-        return _run_shot_preview(arguments, progress)
+        return [_run_shot_preview(arguments, progress)]
     if arguments.export_keyframes:
-        return _run_frame_export(arguments)
+        return [_run_frame_export(arguments)]
+    if arguments.output and arguments.conform:
+        return _run_conform(arguments, progress)
     if arguments.output:
-        return _run_stylization(arguments, progress)
+        return [_run_stylization(arguments, progress)]
     raise UsageError(
         "no output given; use -o, as in vidstyle clip.mp4 style.jpg -o out.mp4, or --preview"
     )
@@ -110,6 +112,27 @@ def _run_stylization(arguments: argparse.Namespace, progress: Progress) -> str:
     if isinstance(result, list):  # a batch skips complete outputs
         written = f"{len(result)} output{'' if len(result) == 1 else 's'} to {written}"
     return f"Wrote {written} in {format_duration(time.monotonic() - start_time)}."
+
+
+def _run_conform(arguments: argparse.Namespace, progress: Progress) -> list[str]:
+    """Conforms a workspace to a new edit, and returns a table of the shots and the next command."""
+    from vidstyle.pipeline.conform.step import conform
+
+    def describe(frames: range | None) -> str:
+        return f"{frames[0]}f to {frames[-1]}f" if frames else "-"
+
+    paths = arguments.source, arguments.styles, arguments.output
+    presets = list_presets(arguments)
+    result = conform(*paths, preset=presets, progress=progress, **flag_values(arguments))
+    lines = [f"{'shot':<6}{'was':<20}{'is':<20}next job"]
+    for number, (was, now, status) in enumerate(result.shots, 1):
+        verdict = status if status in ("kept", "gone") else f"stylized ({status})"
+        lines.append(f"{number if now else '-':<6}{describe(was):<20}{describe(now):<20}{verdict}")
+    words = ["vidstyle", *map(format_path, [paths[0], *paths[1]]), "-o", format_path(paths[2])]
+    for number, name in enumerate(result.preset):
+        words += ["--preset" if number < len(arguments.preset) else "--config", format_path(name)]
+    words += ["--workers", str(arguments.workers)] if arguments.workers else []
+    return [*lines, "Next, run:", quote_words([*words, *format_flags(result.keywords), "-y"])]
 
 
 def _check_no_wildcard(arguments: argparse.Namespace) -> None:

@@ -57,6 +57,7 @@ _FLAGS_WITHOUT_PREVIEW = [
     "--workers",
     "--fresh",
     "--keep-workspace",
+    "--conform",
     *(info.flag for info in FLAG_TABLE.values() if "full run" in info.needs),
 ]
 """The flags that do not apply to `--preview`."""
@@ -105,6 +106,7 @@ def build_parser(full_help: bool = False) -> argparse.ArgumentParser:
     add_boolean(
         "--keep-workspace", help="keep the frames until --fresh, to revise single shots later"
     )
+    add_boolean("--conform", help="find the kept shots in a new edit, for the next job to reuse")
     add("--workers", metavar="N", type=int, help="stylize N video segments in parallel")
     add_boolean("-q", "--quiet", help="print only errors, and a warning if faces cannot be found")
     add_boolean(
@@ -185,6 +187,10 @@ def _check_flags_apply(flags: list[str]) -> None:
             raise UsageError(f"--export-keyframes stylizes nothing; run it without {flag}")
         if "--preview" in flags and flag in _FLAGS_WITHOUT_PREVIEW:
             raise UsageError(f"--preview stylizes a single small frame; run it without {flag}")
+        if "--conform" in flags and flag in ("--batch", "--fresh", "--preview-shots"):
+            raise UsageError(
+                f"--conform prepares the kept frames of one job; run it without {flag}"
+            )
     if "--format" in flags and "--batch" not in flags:
         raise UsageError("--format needs --batch; for one input, name the output, as in -o out.mov")
 

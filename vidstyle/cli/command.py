@@ -69,7 +69,7 @@ def _run_command(argv: list[str], interrupted_message: str, signals: list[int]) 
         print_message(f"error: {error.filename}: {error.strerror}; check the path and permissions")
         return 1
     if not arguments.quiet:
-        print(escape_controls(summary))
+        print(*map(escape_controls, summary), sep="\n")
     return 0
 
 

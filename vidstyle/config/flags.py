@@ -5,7 +5,7 @@ import os
 import re
 import shlex
 import sys
-from collections.abc import Container, Sequence
+from collections.abc import Container, Mapping, Sequence
 from itertools import groupby, pairwise
 from pathlib import Path
 from typing import Any
@@ -96,16 +96,22 @@ def format_command(
     base = Settings.load(preset)
     if base != Settings():
         words += ["--preset", preset]
-    for info in list_flags():
-        value = getattr(settings, info.keyword)
-        if value == getattr(base, info.keyword):
-            continue
+    values = {info.keyword: getattr(settings, info.keyword) for info in list_flags()}
+    changed = {key: value for key, value in values.items() if value != getattr(base, key)}
+    return quote_words([*words, *format_flags(changed)])
+
+
+def format_flags(keywords: Mapping[str, Any]) -> list[str]:
+    """Returns the words of a command line that give settings these values."""
+    words = []
+    for keyword, value in keywords.items():
+        flag = FLAG_TABLE[keyword].flag
         if isinstance(value, bool):
-            words.append(info.flag if value else info.flag.replace("--", "--no-", 1))
+            words.append(flag if value else flag.replace("--", "--no-", 1))
         else:
-            for item in value if isinstance(value, tuple) else [value]:
-                words += [info.flag, format_path(str(item))]
-    return quote_words(words)
+            for item in value if isinstance(value, tuple | list) else [value]:
+                words += [flag, format_path(str(item))]
+    return words
 
 
 def format_path(path: PathLike) -> str:

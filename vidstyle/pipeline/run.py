@@ -114,6 +114,7 @@ def run_job(
         job = prepare_job(job, fresh)
         from vidstyle.device import default_torch_state
         from vidstyle.pipeline.job.job_inputs import JobInputs
+        from vidstyle.pipeline.plan.approval import approve_edit
         from vidstyle.pipeline.plan.planning import plan_job, start_afresh
         from vidstyle.pipeline.scheduler import on_local_device, stylize_on_workers
 
@@ -140,6 +141,8 @@ def run_job(
                 raise
             try:
                 layout = plan.chunks.frames.layout
+                if layout.is_kept:
+                    approve_edit(workspace, plan.edit, layout.is_trial)
                 if workspace.clean_up(layout) and not layout.is_kept:
                     logger.warning("%s stays, since it holds another job", workspace.directory)
             except UsageError as error:

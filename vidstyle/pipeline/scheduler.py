@@ -122,7 +122,7 @@ class _Submission:
                 start_afresh(on_local_device(job), progress)
             workspace = self.lock.enter_context(Workspace(job.workspace_directory))
             self.lock.callback(lambda: workers.stop(self._tasks))
-            self._scans, self._chunks, self._summary = plan_job(
+            self._scans, self._chunks, self._summary, _ = plan_job(
                 job, workspace, self._keep_workspace, progress
             )
             store = self._chunks.frames

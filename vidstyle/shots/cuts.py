@@ -61,8 +61,11 @@ of a fade."""
 _MIN_DIM_SHOT_STD, _MIN_DIM_CUT_RATIO = 0.25, 3
 """Contrast, in 8-bit grey levels, from which a nearly black frame can begin a shot, and the factor
 by which the contrast must then have dropped at once."""
-_MIN_HOLD_SECONDS = Fraction(1, 10)
-"""Time for which a picture must be repeated to count as calm, whatever change came before."""
+_MIN_HOLD_SECONDS = Fraction(1, 5)
+"""Time for which a picture must be repeated to count as calm, whatever change came before.
+Animation repeats a drawing for less."""
+_MIN_COLOR_CHANGE = 1
+"""Smallest change of the colours across a cut, in 8-bit grey levels. Grain has no match either."""
 _REACH_GROUPS = 3
 """Number of groups on each side of a group that decide whether a cut precedes it."""
 MAX_DUPLICATES = 7
@@ -181,6 +184,8 @@ def _is_cut(window: _Window, later: int) -> bool:
     if window[-1].is_opening_card:  # it ends with a cut, unless it fades
         is_fading = np.abs(after.grey - before.grey).mean() < _MAX_FADE_STEP
         return not (is_fading or is_black(before.grey.astype(np.uint8)))
+    if _measure_colors(window, -1, later) < _MIN_COLOR_CHANGE:
+        return False
     (unmatched,) = measure((-1, later))
     if unmatched < _MIN_UNMATCHED or keeps_background(before, after):
         return False
@@ -229,7 +234,9 @@ def _measure_colors(window: _Window, earlier: int, later: int) -> float:
 
 def _measure_frame(frame: Frame) -> _FrameGroup:
     """Returns a group of one frame, with all that does not depend on other frames."""
-    return _FrameGroup([frame], make_thumbnail(frame.rgb), measure_lines(frame.rgb))
+    thumbnail = make_thumbnail(frame.rgb)
+    cells = thumbnail.colors.mean(axis=2).round().astype(np.uint8).ravel()
+    return _FrameGroup([replace(frame, cells=cells)], thumbnail, measure_lines(frame.rgb))
 
 
 def _group_duplicates(singles: Iterator[_FrameGroup]) -> Iterator[_FrameGroup]:

@@ -9,7 +9,7 @@ import json
 import re
 import zlib
 from bisect import bisect_right
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from itertools import pairwise, takewhile
 from pathlib import Path
 from typing import NamedTuple
@@ -19,8 +19,9 @@ from vidstyle.media.decoding.source import Source
 from vidstyle.media.encoding.output import output_kind
 from vidstyle.media.encoding.video_encoder import allows_reordering
 from vidstyle.media.images.sequences import name_output_frames
+from vidstyle.paths import delete_file
 from vidstyle.pipeline.job.preparation import PreparedJob
-from vidstyle.pipeline.workspace.disk import list_names, read_file
+from vidstyle.pipeline.workspace.disk import list_names, read_file, translate_disk_errors
 from vidstyle.pipeline.workspace.layout import Layout, StoredShot, make_key
 
 CHUNK_FRAMES = 250
@@ -71,6 +72,14 @@ def read_records(directory: Path, pattern: str = ".*") -> dict[str, ChunkRecord]
     )
     records = {stem: read_record(directory / f"{stem}.json") for stem in stems}
     return {stem: record for stem, record in records.items() if record}
+
+
+def discard_chunks(directory: Path, keys: Container[str]) -> None:
+    """Deletes the records of the chunks that hold frames of the shots with these keys."""
+    for name, record in read_records(directory).items():
+        if any(key in keys for key, _ in record.list_pieces()):
+            with translate_disk_errors(directory):
+                delete_file(directory / f"{name}.json")
 
 
 def describe_encoding(job: PreparedJob, source: Source) -> dict[str, str]:

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from vidstyle.config.settings import Look, Settings
+from vidstyle.config.values import NO_STYLE
 from vidstyle.device import default_torch_state
 from vidstyle.engine import Engine, LookEngines, find_palette
 from vidstyle.finisher import FrameFinisher
@@ -93,6 +94,18 @@ class JobInputs:
         return StyleSchedule(
             settings, style_count, masks, info.rate, info.start, info.size, self.source.times
         )
+
+    def name_styles(self, look: int, frames: range) -> str:
+        """Returns the names of the styles that some frames show under a look."""
+        paths = self.looks[look].styles
+        if not paths:
+            return (
+                "paintings"
+                if self._paintings and self.looks[look].settings.needs_style
+                else NO_STYLE
+            )
+        shown, _ = self.open_schedule(look, self.masks).select(frames)
+        return " + ".join(paths[position].name for position in shown) or NO_STYLE
 
     def stylize_shot(
         self, frames: Iterable[Frame], look: int = 0, **options: Any

@@ -8,7 +8,7 @@ change what goes into a fingerprint is to change the workspace's format.
 import hashlib
 import re
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from functools import cache, cached_property, partial
 from pathlib import Path
 
@@ -30,6 +30,7 @@ from vidstyle.pipeline.plan.scans import ScannedShot, closes_loop
 from vidstyle.pipeline.workspace.layout import DETECTOR_NAME, FRAMES_NAME, StoredShot, make_key
 from vidstyle.shots.style_schedule import StyleSchedule
 
+_WEIGHTS_NAME = "weights of the styles"
 _FILMED_NAMES = FRAMES_NAME, "--style-schedule", "render size", "bit depth"
 """The parts of a fingerprint that matter in a shot that stays as filmed."""
 _INDIRECT_FLAGS = {
@@ -62,6 +63,23 @@ def _describe_model(aliases: dict[str, str], model: str) -> str:
 def stays_as_filmed(fingerprint: dict[str, str]) -> bool:
     """Returns whether a fingerprint is that of a shot without any paint."""
     return fingerprint.keys() <= {*_FILMED_NAMES}
+
+
+def list_look_changes(
+    shot: StoredShot, others: Iterable[StoredShot], look: Look, has_same_masks: bool
+) -> set[str]:
+    """Returns the names of what differs between a shot and others, but for their input frames."""
+    changes = set()
+    for other in others:
+        own, ignored = dict(shot.fingerprint), {FRAMES_NAME, "letterbox"}
+        if _WEIGHTS_NAME in own and look.styles and not look.settings.style_schedule:
+            weights = look.settings.blend_weights(len(look.styles), look.settings.mask_count)
+            own[_WEIGHTS_NAME] = make_key([[round(x, 9) for x in weights if x]] * other.count)
+        # The digests of these cover the input frames, or their number.
+        alike = {"--recolor-style", *(("--mask", "--select") if has_same_masks else ())}
+        ignored |= alike & own.keys() & other.fingerprint.keys()
+        changes |= {name for name, _ in own.items() ^ other.fingerprint.items()} - ignored
+    return changes
 
 
 def _keeps_border(paintings: Paintings, path: Path) -> bool:
@@ -196,7 +214,7 @@ class Fingerprinter:
         ]
         return {
             "style": make_key([styles[style] for style in shown]),
-            "weights of the styles": make_key(weights) if len(shown) > 1 else "",
+            _WEIGHTS_NAME: make_key(weights) if len(shown) > 1 else "",
         }
 
     def _describe_style(self, path: Path, settings: Settings) -> str:

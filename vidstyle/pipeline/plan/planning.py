@@ -1,5 +1,6 @@
 """Decides which frames of a job its workspace holds already. Resuming and revising are the same."""
 
+import logging
 import shutil
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -8,11 +9,11 @@ from typing import NamedTuple
 from vidstyle._version import __version__
 from vidstyle.media.encoding.output import output_kind
 from vidstyle.networks.weights import load_vgg
-from vidstyle.paths import atomic_write
 from vidstyle.pipeline.chunks.records import describe_encoding, divide_into_chunks
 from vidstyle.pipeline.chunks.store import ChunkStore
 from vidstyle.pipeline.job.preparation import PreparedJob
 from vidstyle.pipeline.job.tracked_masks import track_masks
+from vidstyle.pipeline.plan.approval import Edit, describe_edit, read_approved_edit
 from vidstyle.pipeline.plan.fingerprint import Fingerprinter, stays_as_filmed
 from vidstyle.pipeline.plan.migration import migrate
 from vidstyle.pipeline.plan.scans import find_stored_cuts, make_scan_key, scan_looks
@@ -23,6 +24,8 @@ from vidstyle.pipeline.workspace.layout import FRAMES_NAME, Layout, StoredShot, 
 from vidstyle.progress import Progress
 from vidstyle.shots.scan import ShotScan, list_scan_settings
 
+logger = logging.getLogger(__name__)
+
 
 class Plan(NamedTuple):
     """The shots of a job, and the stores of their frames and chunks."""
@@ -32,6 +35,7 @@ class Plan(NamedTuple):
     chunks: ChunkStore
     summary: str
     """A line on what the job reuses, and on what has changed. Empty in a new workspace."""
+    edit: Edit
 
 
 def plan_job(job: PreparedJob, workspace: Workspace, keep_frames: bool, progress: Progress) -> Plan:
@@ -45,9 +49,9 @@ def plan_job(job: PreparedJob, workspace: Workspace, keep_frames: bool, progress
     Raises:
         UsageError: two entries of `shots` name one shot.
     """
-    migrate(job, workspace, lambda old_job: _lay_out(old_job, workspace, progress)[1])
+    migrate(job, workspace, lambda old_job: lay_out(old_job, workspace, progress)[1])
     earlier = workspace.read_layout()
-    scans, layout = _lay_out(job, workspace, progress)
+    scans, layout, edit = lay_out(job, workspace, progress)
     layout.is_kept = keep_frames = keep_frames or earlier.is_kept
     if (job.settings.start or job.settings.end) and workspace.list_work():
         has_other_frames = layout.list_frame_digests() != earlier.list_frame_digests()
@@ -72,7 +76,8 @@ def plan_job(job: PreparedJob, workspace: Workspace, keep_frames: bool, progress
     _copy_repeated_shots(store)
     chunks = ChunkStore(job, store)
     chunks.prepare()
-    return Plan(scans, chunks, _summarize(store, earlier))
+    _suggest_conform(store, edit)
+    return Plan(scans, chunks, _summarize(store, earlier), edit)
 
 
 def start_afresh(job: PreparedJob, progress: Progress) -> None:
@@ -94,10 +99,10 @@ def start_afresh(job: PreparedJob, progress: Progress) -> None:
                 shutil.copytree(part, workspace.directory / part.name, dirs_exist_ok=True)
 
 
-def _lay_out(
+def lay_out(
     job: PreparedJob, workspace: Workspace, progress: Progress
-) -> tuple[list[ShotScan], Layout]:
-    """Returns the scans of a job's shots, and the job's layout without chunks."""
+) -> tuple[list[ShotScan], Layout, Edit]:
+    """Returns the scans of a job's shots, the job's layout without chunks, and its record."""
     source, output_source = job.open_sources()
     aliases = workspace.read_layout().aliases
     fingerprinter = Fingerprinter(job, source, aliases)  # a download may fail, so it is first
@@ -112,7 +117,31 @@ def _lay_out(
         aliases=aliases,
     )
     job.stamps.check_all()
-    return [shot.scan for shot, _ in scanned], layout
+    shots = [shot for shot, _ in scanned]
+    return [shot.scan for shot in shots], layout, describe_edit(job, source, shots, layout)
+
+
+def _suggest_conform(store: FrameStore, edit: Edit) -> None:
+    """Warns if shots of a new input are about to be stylized that `--conform` would keep."""
+    approved = read_approved_edit(store.workspace)
+    if approved is None or approved.input_key == edit.input_key:
+        return
+    finished, known = store.finished_frames(), approved.layout.list_frame_digests()
+    size = approved.layout.shots[0].fingerprint.get("render size")
+    count = sum(
+        -1 not in approved.recognize(edit.cells[shot.frames])
+        for shot in store.layout.shots
+        if not finished.issuperset(shot.frames)
+        and shot.fingerprint[FRAMES_NAME] not in known
+        and shot.fingerprint["render size"] == size
+    )
+    if count:
+        logger.warning(
+            "stylizing %d shot%s again that the last edit seems to have too; "
+            "if only the edit has changed, stop, and add --conform to keep the approved frames",
+            count,
+            "s" * (count > 1),
+        )
 
 
 def _copy_repeated_shots(store: FrameStore) -> None:
@@ -126,9 +155,7 @@ def _copy_repeated_shots(store: FrameStore) -> None:
         if saved.issuperset(original.frames):
             for index, copied in zip(original.frames, shot.frames, strict=True):
                 if copied not in finished:
-                    target = store.frame_file(copied)
-                    with translate_disk_errors(target), atomic_write(target) as temporary:
-                        shutil.copyfile(store.frame_file(index), temporary)
+                    store.copy_frame(store.frame_file(index), copied)
 
 
 def _summarize(store: FrameStore, earlier: Layout) -> str:

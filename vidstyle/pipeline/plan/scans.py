@@ -11,6 +11,8 @@ from itertools import product
 from pathlib import Path
 from typing import NamedTuple
 
+import numpy as np
+
 from vidstyle._version import __version__
 from vidstyle.config.sections import SourceSettings
 from vidstyle.config.settings import Settings
@@ -25,7 +27,7 @@ from vidstyle.pipeline.workspace.layout import make_key
 from vidstyle.progress import Progress
 from vidstyle.shots.cuts import split_shots
 from vidstyle.shots.scan import ShotScan, list_scan_settings, scan_shot
-from vidstyle.types import WHOLE_IMAGE, Frame
+from vidstyle.types import WHOLE_IMAGE, Frame, ImageUint8
 
 logger = logging.getLogger(__name__)
 
@@ -40,6 +42,8 @@ class ScannedShot(NamedTuple):
     """Digest of each frame's letterbox, which can depend on the frames around the shot."""
     unrounded_key: str
     """`frames_key` with the times as the input has them, for `Layout.aliases`."""
+    cells: ImageUint8
+    """Each frame's `Frame.cells`, (T, C)."""
 
 
 def scan_looks(
@@ -92,8 +96,10 @@ def find_stored_cuts(
     if directory is None or "none" in job.settings.cuts:
         return "", []
     names = set(list_names(directory / "scans"))
-    whole = {"start": None, "end": None}
-    for changes in {}, whole, {"cuts": ()}, whole | {"cuts": ()}:
+    cuts = job.settings.cuts  # the user may have added some at the end, or one anywhere
+    earlier = [cuts[:n] + rest for n in range(len(cuts))[::-1] for rest in ((), cuts[n + 1 :])]
+    for kept, selection in product([cuts, *earlier], [{}, {"start": None, "end": None}]):
+        changes = {"cuts": kept, **selection}
         description = _describe_input(job, source, job.settings.override(**changes))
         for method in product([True, False], repeat=3):
             key = make_key([*description, method, "1.8.0"])
@@ -132,9 +138,11 @@ def scan_shots(
 
     def scan(frames: Iterable[Frame]) -> ScannedShot:
         areas: list[object] = []
+        cells: list[object] = []
 
         def record(frame: Frame) -> Frame:
             area = frame.active_area
+            cells.append(frame.cells)
             areas.append(area != WHOLE_IMAGE and [(side.start, side.stop) for side in area])
             return frame
 
@@ -147,8 +155,9 @@ def scan_shots(
             data = b"".join(digest + text for digest, text in zip(pixels, texts, strict=True))
             return hashlib.sha256(data).hexdigest()[:16]
 
-        key, letterbox = hash_frames(snap_to_frame_rate(times, find_rate())), make_key(areas)
-        return ScannedShot(result, key, letterbox if any(areas) else "", hash_frames(times))
+        key = hash_frames(snap_to_frame_rate(times, find_rate()))
+        letterbox = make_key(areas) if any(areas) else ""
+        return ScannedShot(result, key, letterbox, hash_frames(times), np.array(cells))
 
     # Cuts depend on the frames before them, so a missing scan needs the video from its start.
     shots = split_shots(read_frames(), runs_ahead=True)

@@ -13,8 +13,8 @@ from vidstyle.types import ImageArray, Size, to_uint8
 
 _MARGIN_PX = 24
 """Space around and between the cells of the contact sheet, in pixels."""
-_CAPTION_HEIGHT_PX = 48
-"""Height reserved for the two-line caption below each thumbnail, in pixels."""
+_CAPTION_HEIGHT_PX = 68
+"""Height reserved for the three-line caption below each thumbnail, in pixels."""
 _MIN_CAPTION_WIDTH_PX = 200
 """Smallest width of a cell, in pixels, which leaves room for the caption of a narrow thumbnail."""
 _COLUMNS = 4

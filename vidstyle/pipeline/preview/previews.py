@@ -139,7 +139,9 @@ def preview_shots(jobs: Mapping[str, Job], progress: Progress, overwrite: bool =
             for number, ((scan, *_), look) in enumerate(shots[name], 1):
                 progress.stage(f"stylizing shot {number} of {name}", len(cells), count)
                 image, caption = _stylize_shot(inputs, scan, look)
-                cells.append((image, f"{caption}\nshot {number} of {name}"))
+                first, last = (inputs.source.numbers[scan.frames[end]] for end in (0, -1))
+                span = f"{first}f to {last}f, {inputs.name_styles(look, scan.frames)}"
+                cells.append((image, f"{caption}\nshot {number} of {name}\n{span}"))
     if cells:
         check_file(sheet, overwrite)  # a file may have appeared meanwhile
         write_image(sheet, draw_contact_sheet(cells, tile_size))

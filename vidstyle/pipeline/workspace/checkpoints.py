@@ -1,7 +1,7 @@
 """Converts a record, such as a checkpoint or a scan, to and from the arrays of a file.
 
 A record is a named tuple of arrays, CPU tensors, `bool`, `int`, `float`, `str`, None, slices,
-tuples and further records. It is stored as JSON that refers to the arrays by key, and pydantic
+containers and further records. It is stored as JSON that refers to the arrays by key, and pydantic
 restores the declared types. Unlike a pickle, such a file cannot run code.
 """
 
@@ -44,7 +44,9 @@ def from_arrays(kind: Any, arrays: Mapping[str, Any]) -> Any:
     def decode(item: dict[str, Any]) -> object:
         if "tensor" in item:
             return torch.from_numpy(item["tensor"]).permute(np.argsort(item["order"]).tolist())
-        return slice(*item["slice"]) if "slice" in item else arrays[item["array"]]
+        if "slice" in item:
+            return slice(*item["slice"])
+        return arrays[item["array"]] if "array" in item else item
 
     fields = json.loads(str(arrays["record"]), object_hook=decode)
     return TypeAdapter(kind, config={"arbitrary_types_allowed": True}).validate_python(fields)

@@ -2,6 +2,7 @@
 
     OUTPUT.vidstyle/
       job.json                          the format, and the latest job's `Layout`
+      edit.npz                          the edit of the last kept job; see `plan.approval`
       lock, owner                       the job's lock, and the process that has taken the lock
       scans/KEY-0000400.npz             the scan of the shot from this frame of the input on
       frames/KEY-0000012.png            a stylized frame of a shot, before compositing
@@ -91,6 +92,7 @@ class Workspace:
         self.directory = directory
         self.chunk_directory = directory / "chunks"
         self.move_marker = self.chunk_directory / "moving"
+        self.edit_file = directory / "edit.npz"
         self._manifest_file = directory / "job.json"
         self._owner_file = directory / "owner"
         self._lock_file = directory / "lock"
@@ -216,7 +218,9 @@ class Workspace:
 
         def is_outdated(path: Path) -> bool:
             start = _NAME_START.match(path.relative_to(self.directory).parts[:2][-1])
-            is_current = path == self._manifest_file or (start and start[0] in names)
+            is_current = path in (self._manifest_file, self.edit_file) or (
+                start and start[0] in names
+            )
             return self._is_content(path) and not is_current
 
         self.check_ownership()  # hours may have passed since the last check

@@ -19,7 +19,7 @@ from PIL.PngImagePlugin import PngImageFile
 
 from vidstyle.errors import MediaError, WorkspaceError
 from vidstyle.media.images.files import write_with_opencv
-from vidstyle.paths import atomic_write, delete_spent_file
+from vidstyle.paths import atomic_write, delete_spent_file, identify_file
 from vidstyle.pipeline.workspace.directory import Workspace
 from vidstyle.pipeline.workspace.disk import (
     list_names,
@@ -110,6 +110,17 @@ class FrameStore:
         path = self.frame_file(index)
         with translate_disk_errors(path):
             _write_png(path, image)
+
+    def copy_frame(self, file: Path, index: int) -> None:
+        """Saves the file of another frame as this one, without taking its space twice."""
+        target = self.frame_file(index)
+        if identify_file(target) == identify_file(file):
+            return
+        with translate_disk_errors(target), atomic_write(target) as temporary:
+            try:
+                temporary.hardlink_to(file)
+            except OSError:  # such as on exFAT
+                file.copy(temporary)
 
     def read_frame(self, index: int) -> ImageArray:
         """Reads a saved frame, (H, W, 3). Raises UnreadableFrameError if missing or damaged."""

@@ -9,7 +9,7 @@ from pathlib import Path
 from vidstyle.paths import delete_file, walk_tree
 
 _OWN_PATH = re.compile(
-    r"""job(-1)?\.json|owner|lock|frames|scans|checkpoints|splits|paintings|chunks|masks
+    r"""job(-1)?\.json|edit\.npz|owner|lock|frames|scans|checkpoints|splits|paintings|chunks|masks
     |frames/([0-9a-f]{16}-)?\d{7}\.png|(scans|checkpoints)/([0-9a-f]{16}-)?\d{7}\.npz
     |splits/([0-9a-f]{16}|\d{7})\.json|masks/([0-9a-f]{16}|\d+)(\.npz|/frame_\d{6,}\.png)?
     |chunks/(\d{7}-\d{7}(-[0-9a-f]{8}(-\d+)?)?\.\w+|moving|\.[0-9a-f]{6}(/.*)?)

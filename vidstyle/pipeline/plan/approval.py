@@ -1,0 +1,98 @@
+"""The record of the edit that a kept workspace has last completed, for `--conform`."""
+
+from bisect import bisect_left
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+import numpy as np
+
+from vidstyle.media.decoding.source import Source, input_kind
+from vidstyle.media.decoding.timeline import cut_numbers
+from vidstyle.pipeline.job.looks import locate_looks
+from vidstyle.pipeline.job.preparation import PreparedJob
+from vidstyle.pipeline.plan.recognition import Origins, recognize_frames
+from vidstyle.pipeline.plan.scans import ScannedShot
+from vidstyle.pipeline.workspace.checkpoints import from_arrays, to_arrays
+from vidstyle.pipeline.workspace.directory import Workspace
+from vidstyle.pipeline.workspace.disk import read_arrays, write_arrays
+from vidstyle.pipeline.workspace.layout import Layout, make_key
+from vidstyle.types import ImageUint8
+
+
+class Edit(NamedTuple):
+    """The shots of a job, with all that is needed to find them again without the job's input."""
+
+    name: str
+    """The stem of the input's name."""
+    input_key: str
+    """Digest of the input's files."""
+    selection: str
+    """The job's range."""
+    shots_json: str
+    numbers: list[int]
+    """Each frame's number in the whole input."""
+    cells: ImageUint8
+    """Each frame's `Frame.cells`, (N, C)."""
+    entries: dict[str, int]
+    """The `at` of each entry of `shots` → the index of its frame, or -1 outside the range."""
+    cuts: dict[str, int]
+    """Each position in `cuts` → the index of the frame after the cut."""
+    masks_key: str
+    """Digest of the masks if they are the same wherever a shot lies, and otherwise empty."""
+
+    @property
+    def layout(self) -> Layout:
+        """The job's layout, with nothing but the shots."""
+        return Layout.model_validate_json(self.shots_json)
+
+    def recognize(self, cells: ImageUint8) -> Origins:
+        """Returns where the frames of one shot of another edit lie in this edit."""
+        return recognize_frames(cells, self.cells)
+
+
+def describe_edit(
+    job: PreparedJob, source: Source, scanned: Sequence[ScannedShot], layout: Layout
+) -> Edit:
+    """Returns the record of a job that has been laid out."""
+    settings, indices = job.settings, locate_looks(job, source)
+    cuts = {
+        str(cut): bisect_left(source.numbers, number)
+        for cut in settings.cuts
+        for number in cut_numbers(source.input_times, settings.override(cuts=(cut,)))
+    }
+    masks = [*map(Path, settings.mask)]
+    masks_key = ""
+    if not (
+        settings.mask_track or settings.selected_points or {*map(input_kind, masks)} - {"image"}
+    ):
+        masks_key = make_key([*map(job.stamps.find_digest, masks), sorted(settings.selected_names)])
+    return Edit(
+        job.source.absolute().stem,
+        make_key([*map(job.stamps.find_digest, dict.fromkeys(source.input_files))]),
+        f"{settings.start} {settings.end}",
+        layout.model_dump_json(include={"shots"}),
+        source.numbers,
+        np.concatenate([shot.cells for shot in scanned]),
+        {str(entry.at): indices.get(look, -1) for look, entry in enumerate(settings.shots, 1)},
+        cuts,
+        masks_key,
+    )
+
+
+def read_approved_edit(workspace: Workspace) -> Edit | None:
+    """Returns the record of a workspace, or None if that is missing or invalid."""
+    with suppress(ValueError, KeyError, TypeError, AttributeError):
+        edit: Edit = from_arrays(Edit, read_arrays(workspace.edit_file, "a job writes it again"))
+        indices = [index for shot in edit.layout.shots for index in shot.frames[: len(edit.cells)]]
+        if indices == [*range(len(edit.cells))] and len(indices) == len(edit.numbers):
+            return edit
+    return None
+
+
+def approve_edit(workspace: Workspace, edit: Edit, is_trial: bool) -> None:
+    """Records the edit of a job that has succeeded, unless that was a trial of another range."""
+    approved = read_approved_edit(workspace) if is_trial else None
+    if approved is None or approved.selection == edit.selection:
+        write_arrays(workspace.edit_file, to_arrays(edit))
