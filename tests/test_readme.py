@@ -73,6 +73,7 @@ def copy_sample(path):
 INPUTS = {
     "clip.mp4": write_dog,
     "clips/a.mp4": lambda path: make_clip(path, 2),
+    "edit2.mp4": lambda path: write_dog(path, 2),
     "fade_to_white.mp4": lambda path: make_clip(path, 3),
     "frame_000024.png": lambda path: write_rgb(path, moving(0)),
     "frames/0.png": lambda path: write_rgb(path, moving(0)),
@@ -149,6 +150,13 @@ def test_every_command_on_a_page_runs(page, inputs, tmp_path, monkeypatch, sam, 
         if parse(argv).output in LONG_CLIP_OUTPUTS:
             write_dog(Path("clip.mp4"), 27)
         Path("fast.toml").write_text(FAST_SETTINGS)
+        if "edit2.mp4" in argv:  # these commands continue from a job on the old edit
+            old = ["clip.mp4", "style.jpg", "-o", "cut.mp4", "--config", "looks.toml", *FAST_FLAGS]
+            assert cli.main([*old, "--keep-workspace"]) == 0
+            assert cli.main(["edit2.mp4", *old[1:], "--conform"]) == 0
+            if "--conform" in argv:
+                assert cli.main([*argv, *FAST_FLAGS]) == 0, argv
+                continue
         assert cli.main([*argv, *FAST_FLAGS]) == 0, argv
         check_outputs([*argv, *FAST_FLAGS])
 

@@ -109,6 +109,10 @@ def test_sheet_shows_each_shot_in_its_look_at_a_position_for_at(sheets, tmp_path
     before, after = ([image for image, _ in cells] for cells in sheets)
     assert [image.shape for image in after] == 2 * [(24, 36, 3)]
     assert [*map(np.array_equal, before, after, strict=True)] == [True, False]
+    assert [caption.splitlines()[1:] for _, caption in sheets[1]] == [
+        ["0f to 2f, style.png", "shot 1 of in.mkv"],
+        ["3f to 5f, other.png", "shot 2 of in.mkv"],
+    ]
 
 
 def test_sheet_of_a_batch_covers_all_clips(sheets, tmp_path):

@@ -141,7 +141,7 @@ def preview_shots(jobs: Mapping[str, Job], progress: Progress, overwrite: bool =
                 image, caption = _stylize_shot(inputs, scan, look)
                 first, last = (inputs.source.numbers[scan.frames[end]] for end in (0, -1))
                 span = f"{first}f to {last}f, {inputs.name_styles(look, scan.frames)}"
-                cells.append((image, f"{caption}\nshot {number} of {name}\n{span}"))
+                cells.append((image, f"{caption}\n{span}\nshot {number} of {name}"))
     if cells:
         check_file(sheet, overwrite)  # a file may have appeared meanwhile
         write_image(sheet, draw_contact_sheet(cells, tile_size))
