@@ -170,6 +170,7 @@ def test_shots_partition_the_frames_and_are_read_lazily() -> None:
     shots = [[frame.index for frame in shot.frames] for shot in split_shots(to_frames(video))]
     assert shots == [[0, 1, 2, 3, 4, 5], [6, 7, 8, 9, 10], [11, 12, 13, 14]]
     assert cuts([]) == cuts(PAN[:1]) == []
+    assert all(cuts([FAST[0], image]) in ([], [1]) for image in FAST + OTHER)
     unread = to_frames(PAN)
     shot = next(split_shots(unread))
     next(shot.frames)

@@ -55,6 +55,8 @@ to the standard deviation of their colours."""
 _MIN_BLEND_SHARE, _MIN_BLEND_DIRECTNESS = 0.2, 0.95
 """A frame is a blend of its neighbours if it takes this share of their difference to each, and the
 difference is this fraction of the two steps together."""
+_MIN_BLEND_UNMATCHED = 0.1
+"""Smallest unmatched fraction before a blended frame, up to which no later frame is read."""
 _MAX_FADE_STEP = 16
 """Largest mean absolute difference, in 8-bit grey levels, between a blank frame and the next frame
 of a fade."""
@@ -62,8 +64,7 @@ _MIN_DIM_SHOT_STD, _MIN_DIM_CUT_RATIO = 0.25, 3
 """Contrast, in 8-bit grey levels, from which a nearly black frame can begin a shot, and the factor
 by which the contrast must then have dropped at once."""
 _MIN_HOLD_SECONDS = Fraction(1, 5)
-"""Time for which a picture must be repeated to count as calm, whatever change came before.
-Animation repeats a drawing for less."""
+"""Duration from which a resting picture can be a shot. Animation repeats a drawing for less."""
 _MIN_COLOR_CHANGE = 1
 """Smallest change of the colours across a cut, in 8-bit grey levels. Grain has no match either."""
 _REACH_GROUPS = 3
@@ -82,20 +83,38 @@ class _FrameGroup:
     """Thumbnail of the first frame. A group that starts blank keeps that of the group before."""
     lines: LineGreyLevels
     """The grey levels of the rows and columns of the group's first frame, to find a letterbox."""
+    seconds: Fraction = Fraction(0)
+    """The time from the first frame to the last."""
+    last: Thumbnail | None = None
+    """Thumbnail of the last frame, if there are several."""
     is_opening_card: bool = False
     """Whether the video has shown nothing but one flat colour so far."""
     follows_cut: bool = False
     unmatched: dict[int, float] = field(default_factory=dict)
     """The distance of an earlier group → the result of `measure_unmatched`, once it is needed."""
 
-    @property
-    def seconds(self) -> Fraction:
-        """The time from the first frame to the last."""
-        return abs(self.frames[-1].time - self.frames[0].time)
 
+class _Window:
+    """The groups around one group, by their relative positions. Later ones are read on demand."""
 
-type _Window = dict[int, _FrameGroup]
-"""Position relative to a group → the group there, as far as the video reaches."""
+    def __init__(self, groups: Iterator[_FrameGroup]) -> None:
+        self._groups = groups
+        self._held: dict[int, _FrameGroup] = {}
+
+    def __getitem__(self, position: int) -> _FrameGroup:
+        return self._held[position]
+
+    def has(self, *positions: int) -> bool:
+        """Returns whether the video reaches all of these positions."""
+        following = max(self._held, default=-1) + 1
+        count = max(max(positions) + 1 - following, 0)
+        self._held.update(enumerate(islice(self._groups, count), following))
+        return self._held.keys() >= {*positions}
+
+    def advance(self) -> None:
+        """Moves the window on by one group."""
+        self._held = {n - 1: group for n, group in self._held.items() if n > -_REACH_GROUPS}
+        self._held[-1] = replace(self._held[-1], frames=[])  # frames can be large
 
 
 def split_shots(frames: Iterable[Frame], runs_ahead: bool = False) -> Iterator[Shot]:
@@ -105,7 +124,7 @@ def split_shots(frames: Iterable[Frame], runs_ahead: bool = False) -> Iterator[S
     Dissolves are not detected. A frame has its shot's letterbox in `Frame.active_area`, from the
     first frame on that is bright enough to show the letterbox.
 
-    Frames are read lazily, with a lookahead of up to 40 frames, or 64 where a letterbox begins.
+    Frames are read lazily, with a lookahead of up to 16 frames, or 40 at a cut or a letterbox.
     Advancing to the next shot discards the unread frames of the current shot.
 
     Args:
@@ -147,9 +166,7 @@ def _assign_shot_indices(groups: Iterator[_FrameGroup]) -> Iterator[tuple[int, F
         own_area = None if has_moving_letterbox else find_active_area(group.lines)
         if own_area and own_area != area and not fills_letterbox(pair[1], own_area):
             letterbox_comes = previous is not None and fills_letterbox(previous.lines, own_area)
-            # A subtitle or a fade can have hidden the bars of one axis, or of both.
-            known = zip(area or (), own_area, strict=False)
-            if letterbox_comes or all(old == new or not old.start for old, new in known):
+            if letterbox_comes or area is None:
                 has_moving_letterbox = does_letterbox_move(read_window(group))
                 if not has_moving_letterbox:
                     is_cut, area = is_cut or letterbox_comes, own_area
@@ -162,23 +179,21 @@ def _assign_shot_indices(groups: Iterator[_FrameGroup]) -> Iterator[tuple[int, F
 
 def _mark_cuts(groups: Iterator[_FrameGroup]) -> Iterator[_FrameGroup]:
     """Sets `follows_cut` of each group."""
-    window = dict(enumerate(islice(groups, _REACH_GROUPS + 1)))
-    while 0 in window:
-        is_past_blend = -1 in window and window[-1].follows_cut and _is_blend(window, -1)
-        if -1 in window and not is_past_blend:
+    window = _Window(groups)
+    while window.has(0):
+        if window.has(-1) and not (window[-1].follows_cut and _is_blend(window, -1)):
             window[0].follows_cut = _is_cut(window, 0) or (
                 _is_blend(window, 0) and _is_cut(window, 1)
             )
         yield window[0]
-        window = {offset - 1: group for offset, group in window.items() if offset > -_REACH_GROUPS}
-        window.update(enumerate(islice(groups, 1), _REACH_GROUPS))
+        window.advance()
 
 
 def _is_cut(window: _Window, later: int) -> bool:
     """Returns whether a cut lies between the groups at the positions -1 and `later`."""
 
     def measure(*pairs: tuple[int, int]) -> list[float]:
-        return [_measure_pair(window, *pair) for pair in pairs if window.keys() >= {*pair}]
+        return [_measure_pair(window, *pair) for pair in pairs if window.has(*pair)]
 
     before, after = window[-1].thumbnail, window[later].thumbnail
     if window[-1].is_opening_card:  # it ends with a cut, unless it fades
@@ -195,27 +210,38 @@ def _is_cut(window: _Window, later: int) -> bool:
         across += measure((-3, later), (-1, later + 2))
     if min(across, default=1) < _MIN_LASTING_FRACTION * unmatched:
         return False
-    pairs = [pair for pair in ((-2, -1), (later, later + 1)) if window.keys() >= {*pair}]
-    is_held = {side: window[side].seconds >= _MIN_HOLD_SECONDS for side in (-1, later)}
-    around = [0 if any(map(is_held.get, pair)) else _measure_pair(window, *pair) for pair in pairs]
+    pairs = [pair for pair in ((-2, -1), (later, later + 1)) if window.has(*pair)]
+    around = [_measure_beside(window, pair, pair[1] if pair[1] < 0 else pair[0]) for pair in pairs]
     if unmatched - fmean([*around, _UNKNOWN_UNMATCHED, _UNKNOWN_UNMATCHED][:2]) > _MIN_RISE:
         return True
     usual = max((_measure_colors(window, *pair) for pair in pairs), default=0)
     if is_unrelated and _measure_colors(window, -1, later) > _MIN_COLOR_RATIO * usual:
         return True
     limit = _MIN_PHOTO_PALETTE_RATIO * fmean([before.colors.std(), after.colors.std()])
-    are_photos = min(unmatched, *across, *around) > _MIN_PHOTO_UNMATCHED
+    are_photos = min([unmatched, *across, *around]) > _MIN_PHOTO_UNMATCHED
     return are_photos and not later and measure_palette_change(before, after) > limit
 
 
 def _is_blend(window: _Window, position: int) -> bool:
     """Returns whether a frame mixes its neighbours, as after a conversion of the frame rate."""
     before, after = position - 1, position + 1
-    if not (before in window and after in window and len(window[position].frames) == 1):
+    if window[position].last or not window.has(before):
+        return False
+    if _measure_pair(window, before, position) < _MIN_BLEND_UNMATCHED or not window.has(after):
         return False
     steps = _measure_colors(window, before, position), _measure_colors(window, position, after)
     whole = _measure_colors(window, before, after)
     return min(steps) > _MIN_BLEND_SHARE * whole and whole > _MIN_BLEND_DIRECTNESS * sum(steps)
+
+
+def _measure_beside(window: _Window, pair: tuple[int, int], position: int) -> float:
+    """Returns the unmatched fraction of a pair, or within its group at `position` if that lasts."""
+    group = window[position]
+    if group.seconds < _MIN_HOLD_SECONDS:
+        return _measure_pair(window, *pair)
+    if group.last is None or (position < 0 and group.last.contrast < MAX_BLANK_STD):
+        return 0  # the shot before has faded out
+    return measure_unmatched(group.thumbnail, group.last)
 
 
 def _measure_pair(window: _Window, earlier: int, later: int) -> float:
@@ -254,7 +280,8 @@ def _group_duplicates(singles: Iterator[_FrameGroup]) -> Iterator[_FrameGroup]:
         thumbnail = group.thumbnail if is_blank else single.thumbnail
         is_duplicate = np.abs(thumbnail.grey - group.thumbnail.grey).mean() <= MAX_NOISE_GREY_LEVELS
         if is_duplicate and len(group.frames) <= MAX_DUPLICATES:
-            group.frames += single.frames
+            group.frames, group.last = group.frames + single.frames, single.thumbnail
+            group.seconds = abs(group.frames[-1].time - group.frames[0].time)
             continue
         yield group
         group = replace(

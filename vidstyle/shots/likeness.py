@@ -72,15 +72,24 @@ def make_thumbnail(image: ImageUint8) -> Thumbnail:
 
 
 def measure_unmatched(first: Thumbnail, second: Thumbnail) -> float:
-    """Returns the fraction of the textured area that finds no match in the other frame."""
+    """Returns the fraction of the textured area that finds no match in the other frame.
+
+    The frame with the lower fraction counts, since a fade only takes texture away.
+    """
     earlier, later = first.detail, second.detail
-    area = 2 * gaussian_blur(earlier**2 + later**2, _WINDOW_SIGMA_PX).clip(0, 0.5)
+    energies = np.stack([gaussian_blur(detail**2, _WINDOW_SIGMA_PX) for detail in (earlier, later)])
+    areas = (4 * energies).clip(0, 1)
     best = _correlate(earlier, later)
-    total = (np.where(best < _MIN_REST_CORRELATION, 1, _REST_WEIGHT) * area).sum() + _PRIOR_AREA_PX
+    weights = np.where(best < _MIN_REST_CORRELATION, 1, _REST_WEIGHT)
+    totals = (weights * areas).sum(axis=(1, 2)) + _PRIOR_AREA_PX
+
+    def measure() -> float:
+        return float((areas[:, best < _MIN_MATCH_CORRELATION].sum(axis=1) / totals).min())
+
     for align in _follow_flow, _follow_pan:
-        if area[best < _MIN_MATCH_CORRELATION].sum() > _NEGLIGIBLE_UNMATCHED * total:
+        if measure() > _NEGLIGIBLE_UNMATCHED:
             best = np.maximum(best, _correlate(align(earlier, later), later))
-    return float(area[best < _MIN_MATCH_CORRELATION].sum() / total)
+    return measure()
 
 
 def _follow_flow(earlier: FloatArray, later: FloatArray) -> FloatArray:

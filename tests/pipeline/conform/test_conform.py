@@ -103,7 +103,7 @@ def test_third_edit_needs_the_positions_of_the_second(caplog):
     with pytest.raises(UsageError, match="had no entry or cut at 7f"):
         run(conform, export("edit3.mp4", "a06 c16"), preset="looks.toml")
     assert not run_next("edit3.mp4", run(conform, "edit3.mp4", preset=result.preset))
-    assert "leaving out the entry at 3f, whose shot is gone" in caplog.text
+    assert "leaving out the entry at 3f, whose shot was not found" in caplog.text
 
 
 def test_keywords_and_named_cuts_follow_their_shots():
@@ -150,6 +150,44 @@ def test_job_without_the_step_suggests_it_and_loses_nothing(caplog):
     assert not run_next("edit2.mp4", result)
     store = FrameStore(Path("out.mkv.vidstyle"))
     assert [store.frame_file(index).read_bytes() for index in range(5)] == expected
+
+
+def list_looks():
+    return [
+        (shot.first, shot.look > 0) for shot in FrameStore(Path("out.mkv.vidstyle")).layout.shots
+    ]
+
+
+def test_named_cut_follows_a_longer_shot():
+    keywords = {"cuts": ["none", "6f", "12f"], "shots": [{"at": "2f", "style": "none"}]}
+    run(stylize, "edit1.mp4", **keywords)
+    result = run(conform, export("edit2.mp4", "a08 b06 c06"), **keywords)
+    assert run_next("edit2.mp4", result) == [*range(8)]
+    assert list_looks() == [(0, True), (8, False), (14, False)]
+
+
+def test_repeated_and_split_shots_keep_their_own_looks():
+    Path("looks.toml").write_text("[[shots]]\nat = '13f'\nstyle = 'none'")
+    run(stylize, export("edit1.mp4", "a06 b06 a06 c06"), preset="looks.toml")
+    result = run(conform, export("edit2.mp4", "a06 b06 a03 c04 a36"), preset="looks.toml")
+    assert not run_next("edit2.mp4", result)
+    assert [has_look for _, has_look in list_looks()] == [False, False, True, False, True]
+
+
+def test_takes_that_meet_without_a_visible_cut_keep_their_looks():
+    Path("looks.toml").write_text(LOOKS.replace("7f", "11f"))
+    run(stylize, export("edit1.mp4", "a04 b06 a49"), preset="looks.toml")
+    run(conform, export("edit2.mp4", "a09"), preset="looks.toml")
+    assert not run(stylize, "edit2.mp4", preset="looks.edit2.toml")
+    assert list_looks() == [(0, False), (4, True)]
+
+
+def test_black_gap_costs_no_shot():
+    run(stylize, "edit1.mp4")
+    black = [0 * read_shot("a")[0]] * 3
+    make_clip(Path("edit2.mp4"), read_shot("a")[:6] + black + read_shot("c")[:6])
+    assert not run_next("edit2.mp4", run(conform, "edit2.mp4"))
+    assert read_stack(Path("out.mkv"))[6:9].max() < 8
 
 
 def test_step_needs_a_finished_job():

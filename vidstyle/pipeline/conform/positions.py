@@ -2,7 +2,6 @@
 
 import json
 from collections.abc import Mapping, MutableMapping
-from copy import deepcopy
 from itertools import count
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -23,16 +22,18 @@ class Moves(NamedTuple):
 
     def apply(self, values: MutableMapping[str, Any]) -> None:
         """Replaces the positions in keywords, or in a TOML document, which keeps its comments."""
-        if values.get("cuts"):
-            values["cuts"] = self.cuts
         entries = values.get("shots") or []
+        if values.get("cuts") or (entries and self.cuts):
+            values["cuts"] = self.cuts
         for number in reversed(range(len(entries))):
             entry = entries[number]
-            del entries[number]
-            for position in reversed(self.entries[str(Position.parse(entry["at"]))]):
-                moved = deepcopy(entry)
-                moved["at"] = position
-                entries.insert(number, moved)
+            positions = self.entries[str(Position.parse(entry["at"]))]
+            if not positions:
+                del entries[number]
+                continue
+            entry["at"] = positions[-1]
+            for position in reversed(positions[:-1]):  # a table ends with the next one's heading
+                entries.insert(number, {**entry, "at": position})
 
     def write_file(self, file: Path, old_name: str, new_name: str) -> Path:
         """Returns a settings file with the new positions, which lies beside `file` or is `file`.
@@ -40,7 +41,8 @@ class Moves(NamedTuple):
         No file is replaced: one that has the name already, but other content, is passed over.
         """
         data = file.read_bytes()
-        document = tomlkit.parse(data.decode(json.detect_encoding(data)))
+        text = data.decode(json.detect_encoding(data))
+        document = tomlkit.parse(text if text.endswith("\n") else text + "\n")
         if not (document.get("shots") or document.get("cuts")):
             return file
         self.apply(document)

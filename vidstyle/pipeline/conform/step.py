@@ -5,6 +5,7 @@ does. Only the user can say that nothing but the edit has changed.
 """
 
 import logging
+from bisect import bisect_right
 from collections.abc import Sequence
 from contextlib import closing
 from itertools import pairwise
@@ -24,7 +25,7 @@ from vidstyle.pipeline.job.validation import check_inputs
 from vidstyle.pipeline.plan.approval import Edit, read_approved_edit
 from vidstyle.pipeline.plan.fingerprint import list_look_changes
 from vidstyle.pipeline.plan.planning import lay_out
-from vidstyle.pipeline.plan.recognition import Origins, find_blank_frames
+from vidstyle.pipeline.plan.recognition import Origins, find_blank_frames, find_new_frames
 from vidstyle.pipeline.run import to_progress
 from vidstyle.pipeline.workspace.directory import Workspace
 from vidstyle.pipeline.workspace.frame_store import FrameStore
@@ -100,7 +101,7 @@ def conform(
         if (new.input_key, new.selection) == (old.input_key, old.selection):
             raise UsageError(f"--conform: the last job was for {job.source}; pass the new edit")
         _check_positions(job.settings, old)
-        origins = np.concatenate([old.recognize(new.cells[s.frames]) for s in new.layout.shots])
+        origins = old.recognize(new, new.layout.shots)
 
         # 2. Move the cuts, which decide the shots, and then the entries of those shots.
         cuts = [*plain.settings.cuts, *_move_cuts(job.settings, old, new, origins)]
@@ -141,15 +142,19 @@ def _list_owners(old: Edit, origins: Origins) -> Origins:
 
 
 def _move_cuts(settings: Settings, old: Edit, new: Edit, origins: Origins) -> list[str]:
-    """Returns the undetected cuts at which a shot that began or ended by hand meets another."""
+    """Returns the undetected cuts between old shots that differ in look, or were cut by hand."""
     named = np.array([old.cuts[str(cut)] for cut in settings.cuts if cut != "none"], int)
     bounded = {*_list_owners(old, named), *_list_owners(old, named - 1)}
-    detected = {shot.first for shot in new.layout.shots}
-    return [
-        f"{new.numbers[index]}f"
-        for index, pair in enumerate(pairwise(_list_owners(old, origins)), 1)
-        if pair[0] != pair[1] and min(pair) >= 0 and bounded & {*pair} and index not in detected
-    ]
+    looks, starts = [shot.look for shot in old.layout.shots], [x.first for x in new.layout.shots]
+    owners, cuts = _list_owners(old, origins), []
+    for last, first in pairwise(np.flatnonzero((origins >= 0) & ~find_blank_frames(new.cells))):
+        before, after = owners[last], owners[first]
+        is_needed = looks[before] != looks[after] or (before != after and bounded & {before, after})
+        if is_needed and bisect_right(starts, last) == bisect_right(starts, first):
+            # New frames between the two shots belong to the one that they continue.
+            steps = np.abs(np.diff(new.cells[last : first + 1].astype(int), axis=0)).sum(axis=1)
+            cuts.append(f"{new.numbers[last + 1 + steps.argmax()]}f")
+    return cuts
 
 
 def _find_ancestors(old: Edit, new: Edit, origins: Origins) -> list[StoredShot | None]:
@@ -176,7 +181,7 @@ def _move_entries(
         heirs = (shot for shot, other in pairs if other and old.entries[at] in other.frames)
         moves[at] = [f"{new.numbers[shot.first + shot.count // 2]}f" for shot in heirs]
         if not moves[at]:
-            logger.warning("shots: leaving out the entry at %s, whose shot is gone", at)
+            logger.warning("shots: leaving out the entry at %s, whose shot was not found", at)
     return moves
 
 
@@ -213,22 +218,28 @@ def _keep_shots(
     has_same_masks = new.masks_key == old.masks_key != ""
     looks, ancestors, rows = job.list_looks(), _find_ancestors(old, new, origins), []
     keys: set[str] = set()
+    source, _ = prepare_job(job).open_sources()
     for shot, ancestor in zip(after.layout.shots, ancestors, strict=True):
         found = origins[shot.frames].tolist()
         if ancestor is None:
             status = "new"
-        elif missing := found.count(-1):
+        elif missing := find_new_frames(new.cells[shot.frames], origins[shot.frames]).sum():
             status = f"{missing} frames are new" if missing > 1 else "1 frame is new"
-        elif not saved.issuperset(found):
+        elif not saved.issuperset({*found} - {-1}):
             status = "its frames were deleted"
         else:
-            shown = {before.shot_of(index).first for index in found if not is_blank[index]}
+            shown = {
+                before.shot_of(index).first for index in {*found} - {-1} if not is_blank[index]
+            }
             others = map(before.shot_of, shown | {ancestor.first})
             changes = list_look_changes(shot, others, looks[shot.look], has_same_masks)
             status = f"changed: {', '.join(sorted(changes))}" if changes else "kept"
         if status == "kept":
             for index, origin in zip(shot.frames, found, strict=True):
-                after.copy_frame(before.frame_file(origin), index)
+                if origin < 0:  # a job would not paint a black frame either
+                    after.save_frame(index, source.frame_at(index).image)
+                else:
+                    after.copy_frame(before.frame_file(origin), index)
             keys.add(shot.key)
         rows.append(ConformedShot(ancestor and locate(old, ancestor), locate(new, shot), status))
     # A job on the new edit may have been started without this step.

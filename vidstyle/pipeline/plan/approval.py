@@ -1,7 +1,7 @@
 """The record of the edit that a kept workspace has last completed, for `--conform`."""
 
 from bisect import bisect_left
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
@@ -12,12 +12,12 @@ from vidstyle.media.decoding.source import Source, input_kind
 from vidstyle.media.decoding.timeline import cut_numbers
 from vidstyle.pipeline.job.looks import locate_looks
 from vidstyle.pipeline.job.preparation import PreparedJob
-from vidstyle.pipeline.plan.recognition import Origins, recognize_frames
+from vidstyle.pipeline.plan.recognition import Origins, recognize_shots
 from vidstyle.pipeline.plan.scans import ScannedShot
 from vidstyle.pipeline.workspace.checkpoints import from_arrays, to_arrays
 from vidstyle.pipeline.workspace.directory import Workspace
 from vidstyle.pipeline.workspace.disk import read_arrays, write_arrays
-from vidstyle.pipeline.workspace.layout import Layout, make_key
+from vidstyle.pipeline.workspace.layout import Layout, StoredShot, make_key
 from vidstyle.types import ImageUint8
 
 
@@ -47,9 +47,10 @@ class Edit(NamedTuple):
         """The job's layout, with nothing but the shots."""
         return Layout.model_validate_json(self.shots_json)
 
-    def recognize(self, cells: ImageUint8) -> Origins:
-        """Returns where the frames of one shot of another edit lie in this edit."""
-        return recognize_frames(cells, self.cells)
+    def recognize(self, other: Edit, shots: Iterable[StoredShot]) -> Origins:
+        """Returns where the frames of some shots of another edit lie in this edit."""
+        starts = [shot.first for shot in self.layout.shots]
+        return recognize_shots((other.cells[shot.frames] for shot in shots), self.cells, starts)
 
 
 def describe_edit(

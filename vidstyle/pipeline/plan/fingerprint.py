@@ -17,6 +17,7 @@ import numpy as np
 from vidstyle.config.recorded import list_recorded
 from vidstyle.config.sections import FLAG_TABLE
 from vidstyle.config.settings import Look, Settings
+from vidstyle.config.values import MODELS
 from vidstyle.engine import find_palette
 from vidstyle.media.decoding.source import Source
 from vidstyle.media.images.borders import crop_border
@@ -51,10 +52,10 @@ def hash_weights(model: str) -> str:
 
 def _describe_model(aliases: dict[str, str], model: str) -> str:
     """Returns a digest of all weights of a model. A download is verified, and never changes."""
-    start, file = hash_weights(model)[:16], weights_file(model)
-    if file.parent.name in (revision for _, revision in HUB_MODELS.values()):
+    start, revisions = hash_weights(model)[:16], [revision for _, revision in HUB_MODELS.values()]
+    if model in MODELS or Path(model).parent.name in revisions:
         return start
-    whole = hash_file(file)[:16]
+    whole = hash_file(weights_file(model))[:16]
     if aliases.get(start) == "":
         aliases[start] = whole
     return start if aliases.get(start) == whole else whole
@@ -75,6 +76,8 @@ def list_look_changes(
         if _WEIGHTS_NAME in own and look.styles and not look.settings.style_schedule:
             weights = look.settings.blend_weights(len(look.styles), look.settings.mask_count)
             own[_WEIGHTS_NAME] = make_key([[round(x, 9) for x in weights if x]] * other.count)
+        if stays_as_filmed(own) and stays_as_filmed(other.fingerprint):
+            ignored.add("--style-schedule")
         # The digests of these cover the input frames, or their number.
         alike = {"--recolor-style", *(("--mask", "--select") if has_same_masks else ())}
         ignored |= alike & own.keys() & other.fingerprint.keys()

@@ -16,6 +16,7 @@ from vidstyle.pipeline.job.tracked_masks import track_masks
 from vidstyle.pipeline.plan.approval import Edit, describe_edit, read_approved_edit
 from vidstyle.pipeline.plan.fingerprint import Fingerprinter, stays_as_filmed
 from vidstyle.pipeline.plan.migration import migrate
+from vidstyle.pipeline.plan.recognition import find_new_frames, recognize_frames
 from vidstyle.pipeline.plan.scans import find_stored_cuts, make_scan_key, scan_looks
 from vidstyle.pipeline.workspace.directory import Workspace
 from vidstyle.pipeline.workspace.disk import list_names, translate_disk_errors
@@ -23,6 +24,7 @@ from vidstyle.pipeline.workspace.frame_store import FrameStore
 from vidstyle.pipeline.workspace.layout import FRAMES_NAME, Layout, StoredShot, make_key
 from vidstyle.progress import Progress
 from vidstyle.shots.scan import ShotScan, list_scan_settings
+from vidstyle.types import ImageUint8
 
 logger = logging.getLogger(__name__)
 
@@ -121,6 +123,11 @@ def lay_out(
     return [shot.scan for shot in shots], layout, describe_edit(job, source, shots, layout)
 
 
+def _is_recognized(cells: ImageUint8, stored: ImageUint8) -> bool:
+    origins = recognize_frames(cells, stored)
+    return bool(origins.max() >= 0 and not find_new_frames(cells, origins).any())
+
+
 def _suggest_conform(store: FrameStore, edit: Edit) -> None:
     """Warns if shots of a new input are about to be stylized that `--conform` would keep."""
     approved = read_approved_edit(store.workspace)
@@ -129,7 +136,7 @@ def _suggest_conform(store: FrameStore, edit: Edit) -> None:
     finished, known = store.finished_frames(), approved.layout.list_frame_digests()
     size = approved.layout.shots[0].fingerprint.get("render size")
     count = sum(
-        -1 not in approved.recognize(edit.cells[shot.frames])
+        _is_recognized(edit.cells[shot.frames], approved.cells)
         for shot in store.layout.shots
         if not finished.issuperset(shot.frames)
         and shot.fingerprint[FRAMES_NAME] not in known
