@@ -1,6 +1,7 @@
 """Tests of the studio's object selection."""
 
 import gc
+import time
 from dataclasses import replace
 
 import numpy as np
@@ -9,12 +10,13 @@ import pytest
 pytest.importorskip("gradio")
 
 from tests.clips import make_clip
-from tests.pipeline.helpers import read_stack
+from tests.pipeline.helpers import make_style, read_stack
 from tests.scenes import Scene
 from vidstyle.config.sections import SourceSettings
 from vidstyle.errors import UsageError
 from vidstyle.media.decoding.source import open_source
 from vidstyle.studio.selection import Selection
+from vidstyle.studio.session import Studio
 from vidstyle.tracking.segment import iou
 from vidstyle.tracking.track import Tracker
 
@@ -45,7 +47,7 @@ def open_squares(directory, blue_left):
 
 
 def tracked_masks(selection):
-    list(selection.track())
+    list(selection.track(range(3)))
     return read_stack(selection.directory)[..., 0] > 127
 
 
@@ -62,7 +64,7 @@ def test_correction_adds_or_removes_a_part_from_its_frame_on(tmp_path, sam):
     red = whole.with_stroke(0, click(80, 0), "auto")
     with pytest.raises(UsageError, match="tracking has not reached this frame"):
         red.with_stroke(1, click(80, 1), "auto")
-    list(red.track(until=1))
+    list(red.track(range(1, 2)))
     both = red.with_stroke(1, click(80, 1), "auto")
     masks = tracked_masks(both)
     assert iou(masks[0], square(30, 0)) > 0.9
@@ -78,7 +80,7 @@ def test_tracking_restarts_after_an_error(tmp_path, sam, monkeypatch):
     with monkeypatch.context() as patch:
         patch.setattr("vidstyle.tracking.track.Tracker", lambda *_: bytearray(2**60))
         with pytest.raises(MemoryError):
-            list(red.track())
+            list(red.track(range(3)))
     assert iou(tracked_masks(red)[2], square(30, 2)) > 0.9
 
 
@@ -89,7 +91,62 @@ def test_undo_history_holds_no_tracker(tmp_path, sam):
 
     before = count_trackers()
     red = open_squares(tmp_path, 130).with_stroke(0, click(30, 0), "auto")
-    list(red.track(until=1))
+    list(red.track(range(1, 2)))
     both = red.with_stroke(1, click(130, 1), "auto")
     assert count_trackers() <= before
     assert iou(tracked_masks(both.previous)[2], square(30, 2)) > 0.9
+
+
+@pytest.fixture
+def tracked(monkeypatch):
+    """Replaces SAM 2, and returns the indices of the frames that are tracked, in order."""
+    indices = []
+
+    def track_shot(frames, *_):
+        for frame in frames:
+            indices.append(frame.index)
+            time.sleep(0.02)
+            yield frame, square(30, 0)
+
+    monkeypatch.setattr("vidstyle.pipeline.workspace.mask_directory.track_shot", track_shot)
+    monkeypatch.setattr("vidstyle.studio.selection.segment", lambda *_: square(30, 0))
+    monkeypatch.setattr("vidstyle.studio.selection.load_model", lambda _: None)
+    return indices
+
+
+def write_take(directory, count):
+    return make_clip(
+        directory / "take.mp4", [Scene(size=(120, 200)).frame(t / 4) for t in range(count)]
+    )
+
+
+def test_object_is_tracked_only_as_far_as_the_range_needs(tmp_path, tracked):
+    selection = Selection(open_source(write_take(tmp_path, 20))).with_stroke(
+        10, click(30, 0), "cpu"
+    )
+    list(selection.track(range(6, 9)))
+    assert tracked == [10, 9, 8, 7, 6]
+    assert selection.estimate_seconds(range(6, 9)) == 0
+    assert selection.estimate_seconds(range(6, 20)) >= 9 * 0.02
+    selection.fill_directory()
+    list(selection.track(range(5, 12)))
+    assert tracked[5:] == [10, 11, 5]
+    is_selected = read_stack(selection.directory).any(axis=(1, 2, 3))
+    assert np.flatnonzero(is_selected).tolist() == [*range(5, 12)]
+
+
+def test_stop_ends_the_tracking_and_the_estimate_counts_it(tmp_path, tracked):
+    studio = Studio([make_style(tmp_path / "style.png")])
+    studio.open(str(write_take(tmp_path, 150)))
+    studio.update(frame=0, preset="draft")
+    studio.future.result()
+    without_tracking = studio.estimate_seconds()
+    studio.add_stroke(click(30, 0))
+    studio.start()
+    while len(tracked) < 8:
+        time.sleep(0.01)
+    studio.stop()
+    studio.future.result()
+    assert len(tracked) < 20
+    studio.preview = next(iter(studio.previews.values()))  # the same sample as before the click
+    assert studio.estimate_seconds() > without_tracking + 130 * 0.02

@@ -384,7 +384,7 @@ def test_tracking_bar_only_advances(studio, tmp_path, sam):
     job = VideoJob(replace(studio.parameters, selection=selection))
     statuses = []
     job._show = lambda fraction, text: statuses.append((text.split(",")[0], fraction))
-    job.track()
+    job.track(range(3))
     texts, fractions = zip(*statuses, strict=True)
     assert list(fractions) == sorted(fractions)
     assert [*dict.fromkeys(texts)] == [f"tracking: {count} of 3 frames" for count in (1, 2, 3)]

@@ -5,31 +5,37 @@ A *stroke* in this module is the path of one such click or drag, not a brush str
 
 import math
 import tempfile
+import time
+from collections import deque
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
-from itertools import chain, islice, takewhile
+from itertools import islice, product
 from pathlib import Path
-from statistics import fmean
+from statistics import fmean, median
 from typing import NamedTuple
 
 import cv2
 import numpy as np
 import torch
 
+from vidstyle.concurrency import stop_if_abandoned
 from vidstyle.device import resolve_device
 from vidstyle.errors import UsageError
 from vidstyle.media.decoding.source import Source
-from vidstyle.media.images.sequences import frame_name, list_images
+from vidstyle.media.images.sequences import frame_name
 from vidstyle.ops.resize import size_of
 from vidstyle.pipeline.workspace.mask_directory import MAX_MASK_SIDE_PX, MaskDirectory, write_mask
 from vidstyle.shots.cuts import split_shots
+from vidstyle.tracking.model import load_model
 from vidstyle.tracking.named import select_nothing
 from vidstyle.tracking.segment import NEGATIVE, POSITIVE, Point, segment
 from vidstyle.types import BoolMask, Frame, Mask
 
 _REVERSE_CHUNK_FRAMES = 16
 """Number of frames decoded per seek when reading a video backwards."""
+_TIMED_FRAMES = 5
+"""Number of the latest tracked frames from whose times the rest is estimated."""
 _MAX_CLICK_LENGTH = 0.02
 """Distance, as a fraction of the frame's width and height, up to which two points count as the same
 click. A stroke that stays this close to its start is a click."""
@@ -48,58 +54,104 @@ class TrackedObject:
     """One selected object: the user's prompts by frame index, and the object's mask files.
 
     The masks of the prompted frames are written at once. `track` writes the masks of other frames.
+    Each prompt is tracked forwards up to the next prompt or cut, and the first prompt of a shot
+    backwards too. Shots without a prompt get empty masks.
+
+    Args:
+        frame_seconds: a first estimate of the time in which one frame is tracked.
     """
 
-    def __init__(self, source: Source, prompts: dict[int, Prompt], device: torch.device) -> None:
+    def __init__(
+        self, source: Source, prompts: dict[int, Prompt], device: torch.device, frame_seconds: float
+    ) -> None:
         self.prompts = prompts
         self.masks = MaskDirectory(make_directory(source))
         self._source = source
         self._device = device
-        self._pending = self._track_prompts()
+        self._durations = deque([frame_seconds], _TIMED_FRAMES)
+        self._routes: dict[range, list[range]] = {}
+        """Wanted frames → the frames from each prompt to the farthest of those that it reaches."""
+        self._trackers: dict[int, tuple[int, Iterator[int]]] = {}
+        """A direction → the prompt and the tracker that have been followed last."""
         for frame in map(source.frame_at, prompts):
             self.masks.write(frame, prompts[frame.index].mask)
 
-    def track(self, until: int | None = None) -> Iterator[int]:
-        """Tracks the object until frame `until` has a mask, or through all frames by default.
+    def list_missing(self, frames: range) -> set[int]:
+        """Returns the frames that lack a mask among these, and on the known way to them."""
+        needed = {*frames}.union(*self._routes.get(frames, []))
+        return {index for index in needed if not self.masks.file(index).exists()}
 
-        Yields the index of each tracked frame. A later call resumes tracking, also after an error.
+    def estimate_seconds(self, frames: range) -> float:
+        """Returns the time that `track` will take. Shots without a prompt take none."""
+        tracked = set().union(*self._routes.get(frames, [frames]))
+        return len(tracked & self.list_missing(frames)) * median(self._durations)
+
+    def track(self, frames: range) -> Iterator[int]:
+        """Tracks the object until these frames have masks, and yields each index on the way.
+
+        A later call resumes tracking, also after an error.
         """
-        if until is not None and self.masks.file(until).exists():
+        if not self.list_missing(frames):
             return
+        if frames not in self._routes:
+            routes: list[range] = []
+            for step, start in product((1, -1), self.prompts):
+                route = self._find_route(start, step, frames)
+                if route[-1] in frames and not any(route[-1] in other for other in routes):
+                    routes.append(route)
+            self._routes[frames] = routes
         try:
-            for index in self._pending:
-                yield index
-                if index == until:
-                    return
+            for route in self._routes[frames]:
+                yield from self._follow(route)
         except Exception:
             self.release_tracker()
             raise
+        blank = self._source.frame_at(frames.start)
+        for index in sorted(self.list_missing(frames)):
+            self.masks.write(replace(blank, index=index), select_nothing(blank))
+            yield index
 
     def release_tracker(self) -> None:
-        """Frees the tracker's memory and decoder. `track` then resumes from a prompt."""
-        self._pending = self._track_prompts()
+        """Frees the trackers' memory and decoders. `track` then resumes from a prompt."""
+        self._trackers.clear()
 
-    def _track_prompts(self) -> Iterator[int]:
-        """Writes the object's missing masks, and yields the index of each frame.
+    def _read(self, step: int, start: int) -> Iterator[Frame]:
+        return self._source.frames(start) if step > 0 else _read_backwards(self._source, start)
 
-        Each prompt is tracked forwards up to the next prompt or cut. The first prompt of a shot is
-        tracked backwards too. Shots without a prompt get empty masks.
-        """
+    def _read_shot(self, step: int, start: int) -> Iterator[Frame]:
+        """Yields the frames from a prompt up to the next prompt or cut in one direction."""
+        for frame in next(split_shots(self._read(step, start))).frames:
+            if frame.index != start and frame.index in self.prompts:
+                return
+            stop_if_abandoned()
+            yield frame
 
-        def select(frame: Frame) -> BoolMask:
-            return self.prompts[frame.index].mask
+    def _find_route(self, start: int, step: int, frames: range) -> range:
+        """Returns the frames from a prompt to the far end of `frames`, or to its shot's end."""
+        count = max(step * (frames[-1 if step > 0 else 0] - start), 0) + 1
+        *_, last = (frame.index for frame in islice(self._read_shot(step, start), count))
+        return range(start, last + step, step)
 
-        for read in (Source.frames, _read_backwards):
-            read_from = partial(read, self._source)
-            for start in reversed(self.prompts):
-                shot = next(split_shots(read_from(start))).frames
-                first = next(shot)
-                later = takewhile(lambda frame: frame.index not in self.prompts, shot)
-                yield from self.masks.track(chain([first], later), read_from, select, self._device)
-        for index in range(self._source.info.frames):
-            if not self.masks.file(index).exists():  # the frame's shot has no prompt
-                self.masks.write(replace(first, index=index), select_nothing(first))
-                yield index
+    def _follow(self, route: range) -> Iterator[int]:
+        """Tracks along a route, as far as masks are missing."""
+        start, step = route.start, route.step
+        missing = [index for index in route if not self.masks.file(index).exists()]
+        if not missing:
+            return
+        if self._trackers.get(step, (None,))[0] != start:
+            frames, mask = self._read_shot(step, start), self.prompts[start].mask
+            read = partial(self._read, step)
+            self._trackers[step] = (
+                start,
+                self.masks.track(frames, read, lambda _: mask, self._device),
+            )
+        began = time.monotonic()
+        for index in self._trackers[step][1]:
+            self._durations.append(time.monotonic() - began)
+            yield index
+            if index == missing[-1]:
+                return
+            began = time.monotonic()
 
 
 @dataclass(frozen=True, eq=False)
@@ -114,16 +166,21 @@ class Selection:
     """The selection before the last stroke, for undo."""
     starts_object: bool = False
     """Whether the next stroke selects a new object, instead of correcting an existing object."""
+    _united: set[int] = field(default_factory=set)
+    """Indices of the frames whose file in `directory` is the union of tracked masks."""
 
     @property
     def absent(self) -> set[int]:
         """Indices of the frames, among those tracked so far, from which an object is absent."""
         return set().union(*(tracked.masks.absent for tracked in self.objects))
 
-    @property
-    def tracked_count(self) -> int:
-        """The number of frames that have a mask, averaged over the objects. Requires an object."""
-        return round(fmean(len(list_images(tracked.masks.path)) for tracked in self.objects))
+    def count_missing(self, frames: range) -> int:
+        """Returns how many masks the objects lack for these frames, on average."""
+        return math.ceil(fmean(len(tracked.list_missing(frames)) for tracked in self.objects))
+
+    def estimate_seconds(self, frames: range) -> float:
+        """Returns the time that `track` will take."""
+        return sum(tracked.estimate_seconds(frames) for tracked in self.objects)
 
     def mask(self, index: int) -> Mask | None:
         """Returns the union of the objects' masks in a frame, (H, W) in [0, 1].
@@ -135,19 +192,27 @@ class Selection:
         available = [mask for mask in masks if mask is not None]
         return np.maximum.reduce(available) if available else None
 
-    def track(self, until: int | None = None) -> Iterator[int]:
-        """Tracks all objects, and writes the union of their masks to `directory`.
+    def track(self, frames: range) -> Iterator[int]:
+        """Tracks all objects in some frames, and writes the union of their masks to `directory`.
 
-        The union is written for frame `until` only, or for all frames by default. The generator
-        yields the index of each frame that it works on, so that the caller can stop and resume.
+        The generator yields the index of each frame that it works on, so that the caller can stop
+        and resume.
         """
         for tracked in self.objects:
-            yield from tracked.track(until)
-        for index in range(self.source.info.frames) if until is None else [until]:
-            file = self.directory / frame_name(index)
-            if not file.exists() and (mask := self.mask(index)) is not None:
-                write_mask(file, mask)
+            yield from tracked.track(frames)
+        for index in frames:
+            if index not in self._united and (mask := self.mask(index)) is not None:
+                write_mask(self.directory / frame_name(index), mask)
+                self._united.add(index)
                 yield index
+
+    def fill_directory(self) -> None:
+        """Writes black masks for the untracked frames, since a job needs a file for each frame."""
+        files = (self.directory / frame_name(index) for index in range(self.source.info.frames))
+        if self.objects and (missing := [file for file in files if not file.exists()]):
+            write_mask(missing[0], np.zeros(self.source.downscale(MAX_MASK_SIDE_PX).info.size, "f"))
+            for file in missing[1:]:
+                missing[0].copy(file)
 
     def with_stroke(self, index: int, stroke: Sequence[Sequence[float]], device: str) -> Selection:
         """Returns a new selection that includes the user's click or drag in frame `index`.
@@ -184,8 +249,13 @@ class Selection:
             points = kept + points
         torch_device = resolve_device(device)
         image = source.frame_at(index).rgb
-        prompt = Prompt(tuple(points), segment(image, points, torch_device, mask))
-        objects.append(TrackedObject(source, {**prompts, index: prompt}, torch_device))
+        load_model(torch_device)  # loading must not count as tracking
+        began = time.monotonic()
+        prompts = {
+            **prompts,
+            index: Prompt(tuple(points), segment(image, points, torch_device, mask)),
+        }
+        objects.append(TrackedObject(source, prompts, torch_device, time.monotonic() - began))
         previous = replace(self, starts_object=False) if self.starts_object else self
         return Selection(self.source, tuple(objects), make_directory(source), previous)
 

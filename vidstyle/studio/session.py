@@ -84,7 +84,8 @@ class Studio:
         if not (sample and sample.checkpoint):
             return None
         info = replace(self.parameters.source.info, frames=len(self.parameters.frames))
-        return sample.seconds * relative_cost(sample, info, self.parameters.job.settings)
+        seconds = sample.seconds * relative_cost(sample, info, self.parameters.job.settings)
+        return seconds + self.parameters.selection.estimate_seconds(self.parameters.frames)
 
     @contextmanager
     def postpone_tasks(self, max_seconds: float) -> Iterator[Callable[[], None]]:
@@ -243,7 +244,8 @@ class Studio:
         """Cancels the stylization of the input. Completed frames stay in the job's workspace."""
         if not self.is_running:  # the page shows the Stop button until the next poll
             return
-        self._show_preview(self.parameters)
+        # Tracking would go on unseen. The next change of a control takes it up again.
+        self._show_preview(self.parameters, is_idle=bool(self.parameters.selection.objects))
         self.video_job.error = "Stopped. Completed frames are kept."
         self.video_job.can_resume = True
 
@@ -255,7 +257,7 @@ class Studio:
         if self.is_running:
             raise UsageError("A job is running. Wait until it ends, or stop it first.")
 
-    def _show_preview(self, parameters: Parameters) -> None:
+    def _show_preview(self, parameters: Parameters, is_idle: bool = False) -> None:
         """Displays a preview of the parameters, reusing a cached preview that has an equal job."""
         preview = FramePreview(parameters)
         preview.images = self.preview.images  # avoids flashing the unstylized frame
@@ -272,7 +274,10 @@ class Studio:
         self.preview.composite()
         self.parameters = parameters
         self.video_job = VideoJob(parameters)
-        self._submit(self.preview)
+        if is_idle:
+            self.task.is_cancelled, self.task = True, self.preview
+        else:
+            self._submit(self.preview)
 
     def _submit(self, task: FramePreview | VideoJob) -> None:
         """Queues a task, and cancels the previous task, which stops at its next progress event."""

@@ -69,14 +69,15 @@ class Task(ProgressMeter):
         outcome = "stay as filmed" if self.parameters.mask_mode == "only" else "are stylized whole"
         self.warnings["people"] = f"No person found in {frames}. Such frames {outcome}."
 
-    def track(self, until: int | None = None) -> None:
-        """Tracks the selected objects up to frame `until`, or through all frames by default."""
+    def track(self, frames: range) -> None:
+        """Tracks the selected objects as far as these frames need."""
         selection = self.parameters.selection
         if not selection.objects:
             return
-        total = self.parameters.source.info.frames
-        for _ in chain([None], selection.track(until)):
-            self.stage("tracking", selection.tracked_count, total)
+        total = len(frames)
+        for _ in chain([None], selection.track(frames)):
+            total = max(total, missing := selection.count_missing(frames))
+            self.stage("tracking", total - missing, total)
 
 
 class FramePreview(Task):
@@ -86,10 +87,10 @@ class FramePreview(Task):
     """The stylized frame before compositing. None until the stylization is complete."""
 
     def run(self) -> None:
-        """Tracks the selection up to the frame, stylizes the frame, then completes the tracking."""
+        """Tracks the selection up to the frame, stylizes the frame, then tracks the whole range."""
         if self.result is None:
             parameters = self.parameters
-            self.track(until=parameters.frame)
+            self.track(range(parameters.frame, parameters.frame + 1))
             self.stage("searching for people" if parameters.select_people else "rendering preview")
             job = prepare_preview(parameters.preview_job, PREVIEW_SIDE_PX)
             self.check_detector(job)
@@ -101,7 +102,7 @@ class FramePreview(Task):
             self.stage("rendering preview")  # a painting or a black frame reports no steps
             self.result = self._inputs.stylize_frame(parameters.frame)
         self.composite()  # an earlier run may have overwritten `images` with older parameters
-        self.track()
+        self.track(self.parameters.frames)
 
     def stage(self, name: str, done: int = 0, total: int = 0) -> None:
         """Gives each stage the whole bar, since a preview stylizes no video after its tracking."""
@@ -136,7 +137,8 @@ class VideoJob(Task):
         Raises:
             UsageError: only the people are to be stylized, and there are none.
         """
-        self.track()
+        self.track(self.parameters.frames)
+        self.parameters.selection.fill_directory()
         job = self.parameters.job
         preview_job = prepare_preview(job, PREVIEW_SIDE_PX)
         self.check_detector(preview_job)
