@@ -10,7 +10,7 @@ import cv2
 import numpy as np
 
 from vidstyle.ops.filters import gaussian_blur
-from vidstyle.ops.resize import resize
+from vidstyle.ops.resize import Interpolation, resize
 from vidstyle.types import FloatArray, ImageUint8
 
 MAX_BLANK_STD = 1.0
@@ -59,9 +59,9 @@ class Thumbnail(NamedTuple):
 def make_thumbnail(image: ImageUint8) -> Thumbnail:
     """Returns the thumbnail of an RGB image of any size."""
     height, width = _THUMBNAIL_SIZE[:: 1 if image.shape[0] <= image.shape[1] else -1]
-    mode = "area" if image.shape[0] >= height else "bilinear"
+    mode: Interpolation = "area" if image.shape[0] >= height else "bilinear"
     rgb = np.asarray(resize(image, (height, width), mode), np.float32)
-    grey = cv2.cvtColor(rgb, cv2.COLOR_RGB2GRAY)
+    grey = np.asarray(cv2.cvtColor(rgb, cv2.COLOR_RGB2GRAY), np.float32)
     fine, coarse = (gaussian_blur(grey, sigma) for sigma in _DETAIL_SIGMAS_PX)
     detail = fine - coarse
     detail /= gaussian_blur(np.abs(detail), _DETAIL_SIGMAS_PX[1]) + 0.1 + 0.01 * grey.std()

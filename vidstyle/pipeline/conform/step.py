@@ -241,7 +241,8 @@ def _keep_shots(
                 else:
                     after.copy_frame(before.frame_file(origin), index)
             keys.add(shot.key)
-        rows.append(ConformedShot(ancestor and locate(old, ancestor), locate(new, shot), status))
+        was = locate(old, ancestor) if ancestor else None
+        rows.append(ConformedShot(was, locate(new, shot), status))
     # A job on the new edit may have been started without this step.
     discard_chunks(workspace.chunk_directory, keys - before.layout.list_names())
     shown = {before.shot_of(index).first for index in origins.tolist() if index >= 0}
