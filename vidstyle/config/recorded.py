@@ -1,4 +1,4 @@
-"""Which settings count in what vidstyle stores: fingerprints, chunks and a batch's records."""
+"""Which settings count in what vidstyle stores: fingerprints, chunks, a batch's records."""
 
 from typing import Any
 
@@ -74,7 +74,10 @@ when a default is tuned. A new setting gets the value with which earlier version
 
 
 def list_recorded(settings: Schema, *stages: Stage) -> dict[str, str]:
-    """Returns flag → value for the settings that affect these stages, and that records name."""
+    """Returns flag → value for the settings that affect these stages, and that records name.
+
+    The settings of masks count only in a job with a mask.
+    """
     return {
         info.flag: str(value)
         for keyword, info in FLAG_TABLE.items()

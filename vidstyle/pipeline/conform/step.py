@@ -44,9 +44,9 @@ class ConformedShot(NamedTuple):
     was: range | None
     """The shot's frames in the old edit, or None if the shot is new."""
     now: range | None
-    """The shot's frames in the new edit, or None if the shot is gone."""
+    """The shot's frames in the new edit, or None if the shot is gone or joined."""
     status: str
-    """One of "kept" and "gone", or why the shot will be stylized."""
+    """Why the shot will be stylized, or "kept", "gone", or "joined" if it is part of another."""
 
 
 class ConformedEdit(NamedTuple):
@@ -71,8 +71,8 @@ def conform(
     """Recognises the shots of a kept workspace in a new edit, so that the next job reuses them.
 
     Pass the new edit with the other arguments of the last `stylize`. The shots may be encoded
-    again, reordered and trimmed. Nothing is stylized or deleted, and no file is changed. For a
-    settings file with positions, such as `looks.toml`, a copy like `looks.edit2.toml` is written.
+    again, reordered and trimmed. Nothing is stylized, and no approved frame is deleted. A settings
+    file with positions, such as `looks.toml`, stays as it is, and gets a copy: `looks.edit2.toml`.
 
     Raises:
         UsageError: the workspace has no finished job, or that job had other positions.
@@ -245,6 +245,9 @@ def _keep_shots(
         rows.append(ConformedShot(was, locate(new, shot), status))
     # A job on the new edit may have been started without this step.
     discard_chunks(workspace.chunk_directory, keys - before.layout.list_names())
-    shown = {before.shot_of(index).first for index in origins.tolist() if index >= 0}
-    gone = (shot for shot in before.layout.shots if shot.first not in shown)
-    return rows + [ConformedShot(locate(old, shot), None, "gone") for shot in gone]
+    shown = {before.shot_of(x).first for x in origins.tolist() if x >= 0 and not is_blank[x]}
+    return rows + [
+        ConformedShot(locate(old, shot), None, "joined" if shot.first in shown else "gone")
+        for shot in before.layout.shots
+        if shot not in ancestors
+    ]

@@ -1,1 +1,1 @@
-"""A job's paths and settings, their checks, and the files that they name."""
+"""A job's paths and settings, their checks, and the inputs and masks that are read from them."""
