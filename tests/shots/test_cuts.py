@@ -220,6 +220,12 @@ def test_cuts_are_found_behind_overlays_across_blends_and_between_photos(footage
         assert np.allclose(found, expected, atol=kind == "one blended frame"), kind
 
 
+@pytest.mark.parametrize("offset", [0, 120])
+def test_closer_view_of_the_same_subject_is_a_cut(footage, offset: int) -> None:
+    video = footage[0][:5] + [cv2.resize(x[14:-14, 45:-5], (256, 144)) for x in footage[0][5:]]
+    assert cuts(add_brightness(video, 0, len(video), offset)) == [5]
+
+
 def test_each_photo_of_a_long_series_is_a_shot() -> None:
     files = [MEDIA / "photo.jpg", MEDIA / "face.jpg", *sorted(MEDIA.glob("styles/*.jpg"))]
     photos = [benchmark.fit(read_image(file)) for file in files]
@@ -233,9 +239,10 @@ def test_animation_on_fours_and_grain_are_not_cuts(footage) -> None:
     assert cuts(repeat_frames([*np.uint8(sky + grain)], 8)) == []
 
 
-def test_whip_pan_is_not_a_cut() -> None:
+@pytest.mark.parametrize("whip", [[12, 45, 80, 80, 80, 45, 12], [50, 50, 50]])
+def test_whip_pan_is_not_a_cut(whip: list[int]) -> None:
     street = cv2.resize(read_image(MEDIA / "photo.jpg"), (900, 500))
-    speeds = [1] * 5 + [12, 45, 80, 80, 80, 45, 12] + [1] * 5
+    speeds = [1] * 5 + whip + [1] * 5
     pairs = zip(speeds, np.cumsum(speeds), strict=True)
     assert cuts([cv2.blur(street, (1 + v // 2, 1))[200:344, x : x + 256] for v, x in pairs]) == []
 

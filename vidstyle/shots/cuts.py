@@ -41,12 +41,16 @@ _MIN_UNMATCHED = 0.5
 """Smallest unmatched fraction across a cut. Bars, banners and subtitles match in both shots."""
 _MIN_RISE = 0.46
 """Rise of the unmatched fraction over the mean of the two neighbouring pairs that marks a cut."""
-_UNKNOWN_UNMATCHED = 0.3
+_UNKNOWN_UNMATCHED = 0.4
 """The unmatched fraction that stands in for a pair beyond the first or the last frame."""
 _UNRELATED_UNMATCHED = 0.955
 """Unmatched fraction above which two frames share nothing, so that their colours decide."""
 _MIN_COLOR_RATIO = 1.45
 """Factor by which a cut in fast action changes the colours more than the neighbouring pairs do."""
+_MIN_REFRAMED_CHANGE, _MIN_REFRAMED_RATIO, _MAX_REFRAMED_SHARE = 12, 6, 0.5
+"""The flow can follow a cut to a closer view. Such a cut changes the colours by this many 8-bit
+grey levels, and by this multiple of the neighbouring pairs. Unlike in a change of the light, at
+most this share of that is a change of the palette."""
 _MIN_LASTING_FRACTION = 0.8
 """Fraction of a change that must remain if a frame beside it is skipped, unlike in a flash."""
 _MIN_PHOTO_UNMATCHED, _MIN_PHOTO_PALETTE_RATIO = 0.92, 0.35
@@ -199,10 +203,21 @@ def _is_cut(window: _Window, later: int) -> bool:
     if window[-1].is_opening_card:  # it ends with a cut, unless it fades
         is_fading = np.abs(after.grey - before.grey).mean() < _MAX_FADE_STEP
         return not (is_fading or is_black(before.grey.astype(np.uint8)))
-    if _measure_colors(window, -1, later) < _MIN_COLOR_CHANGE:
+    change = _measure_colors(window, -1, later)
+    if change < _MIN_COLOR_CHANGE:
         return False
     (unmatched,) = measure((-1, later))
-    if unmatched < _MIN_UNMATCHED or keeps_background(before, after):
+    palette_change = measure_palette_change(before, after)
+    may_be_reframed = (
+        change > _MIN_REFRAMED_CHANGE and palette_change < _MAX_REFRAMED_SHARE * change
+    )
+    if not (unmatched > _MIN_UNMATCHED or may_be_reframed) or keeps_background(before, after):
+        return False
+    pairs = [pair for pair in ((-2, -1), (later, later + 1)) if window.has(*pair)]
+    usual = max((_measure_colors(window, *pair) for pair in pairs), default=0)
+    if may_be_reframed and len(pairs) == 2 and change > _MIN_REFRAMED_RATIO * usual:
+        return True
+    if unmatched < _MIN_UNMATCHED:
         return False
     is_unrelated = unmatched > _UNRELATED_UNMATCHED
     across = measure((-2, later), (-1, later + 1))
@@ -210,16 +225,14 @@ def _is_cut(window: _Window, later: int) -> bool:
         across += measure((-3, later), (-1, later + 2))
     if min(across, default=1) < _MIN_LASTING_FRACTION * unmatched:
         return False
-    pairs = [pair for pair in ((-2, -1), (later, later + 1)) if window.has(*pair)]
     around = [_measure_beside(window, pair, pair[1] if pair[1] < 0 else pair[0]) for pair in pairs]
     if unmatched - fmean([*around, _UNKNOWN_UNMATCHED, _UNKNOWN_UNMATCHED][:2]) > _MIN_RISE:
         return True
-    usual = max((_measure_colors(window, *pair) for pair in pairs), default=0)
-    if is_unrelated and _measure_colors(window, -1, later) > _MIN_COLOR_RATIO * usual:
+    if is_unrelated and change > _MIN_COLOR_RATIO * usual:
         return True
     limit = _MIN_PHOTO_PALETTE_RATIO * fmean([before.colors.std(), after.colors.std()])
     are_photos = min([unmatched, *across, *around]) > _MIN_PHOTO_UNMATCHED
-    return are_photos and not later and measure_palette_change(before, after) > limit
+    return are_photos and not later and palette_change > limit
 
 
 def _is_blend(window: _Window, position: int) -> bool:

@@ -35,9 +35,11 @@ _PRIOR_AREA_PX = 100
 """Matching area that is added to every frame's textured area, so that a few specks are no cut."""
 _MAX_UNCHANGED_FRACTION = 0.9
 """Fraction of unchanged pixels above which the background is still there, as on a black stage."""
-_MAX_FIGURE_FILL, _MAX_FIGURE_PALETTE_RATIO = 0.85, 0.4
-"""A figure that jumps changes less than this fraction of its bounding box, and changes the palette
-by less than this fraction of the change of the colours."""
+_MAX_FIGURE_FILL = 0.7
+"""Fraction of its bounding box that the change fills at most, if a figure has jumped."""
+_MAX_FIGURE_RECOLORING = 0.12
+"""Largest product of the changed fraction of the frame and of the palette's share in the change of
+the colours, if a figure has jumped. A figure is small, or takes its colours along."""
 _LUMA_AND_CHROMA = np.array([[0.3, 0.7, -0.3], [0.59, -0.59, -0.59], [0.11, -0.11, 0.89]])
 """Matrix from RGB to Y, R − Y and B − Y."""
 
@@ -125,9 +127,9 @@ def keeps_background(first: Thumbnail, second: Thumbnail) -> bool:
     tolerance = 1 + 0.02 * np.maximum(first.colors, second.colors).max(axis=2)
     is_changed = np.abs(first.colors - second.colors).max(axis=2) > tolerance
     _, _, width, height = cv2.boundingRect(is_changed.astype(np.uint8))
-    limit = _MAX_FIGURE_PALETTE_RATIO * measure_color_change(first, second)
+    limit = _MAX_FIGURE_RECOLORING * measure_color_change(first, second)
     is_sparse = is_changed.sum() < _MAX_FIGURE_FILL * width * height
-    return bool(is_sparse and measure_palette_change(first, second) < limit)
+    return bool(is_sparse and is_changed.mean() * measure_palette_change(first, second) < limit)
 
 
 def _correlate(first: FloatArray, second: FloatArray) -> FloatArray:
