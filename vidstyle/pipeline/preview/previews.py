@@ -156,14 +156,14 @@ def _stylize_shot(inputs: JobInputs, scan: ShotScan, look: int) -> tuple[ImageAr
     """Returns the finished frame that stands for a shot, and a caption with its position."""
     settings = inputs.looks[look].settings
     is_prompted = settings.mask_track or (settings.selected_points and not scan.first)
-    index = scan.first if is_prompted else _choose_frame(scan)
+    index = scan.first if is_prompted else choose_frame(scan)
     result = inputs.stylize_frame(index, look, scan.frames)
     image = inputs.finish_preview(result.image, result.frame, settings, look)
     minutes, seconds = divmod(float(result.frame.time), 60)
     return image, f'at = "{inputs.source.numbers[index]}f" ({minutes:.0f}:{seconds:04.1f})'
 
 
-def _choose_frame(scan: ShotScan) -> int:
+def choose_frame(scan: ShotScan) -> int:
     """Returns the index of the middle frame among a shot's well-lit frames.
 
     A single frame is stylized without the shot's illumination gain, and so at full light.
