@@ -26,8 +26,17 @@ import torch
 pytest.importorskip("gradio")
 
 from tests.clips import make_clip, moving, read_frames
-from tests.pipeline.helpers import fast_keywords
 from tests.scenes import Scene
+from tests.studio.helpers import (
+    close_toast,
+    open_video,
+    properties_of,
+    run_job,
+    shut_down,
+    wait_for_command,
+    wait_for_job,
+    wait_until,
+)
 from tests.tracking.helpers import draw, replace_models, write_video
 from vidstyle.cli.arguments import parse, settings_of
 from vidstyle.concurrency import parallel_map
@@ -40,21 +49,14 @@ from vidstyle.studio.estimate import relative_cost
 from vidstyle.studio.page import LAUNCH_OPTIONS, build_page
 from vidstyle.studio.session import Studio
 from vidstyle.studio.tasks import FramePreview, VideoJob
-from vidstyle.studio.view import draw_selection, render
+from vidstyle.studio.view import draw_selection
 from vidstyle.tracking import named
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("fast_settings")]
 
-FAST_SETTINGS = fast_keywords(working_size=128)  # halves the sides of `SCENE`, to save time
 RED = (250, 20, 20)
 SCENE = Scene(size=(144, 256), disc_start=(0.4, 0.5), disc_step=(6, 0), disc_radius=0.25)
 """A disc moving over a textured background."""
-
-
-@pytest.fixture(autouse=True)
-def fast_settings(monkeypatch):
-    """Uses a small working size, few iterations and shallow layers."""
-    monkeypatch.setattr("vidstyle.config.parsing.preset_values", lambda _: FAST_SETTINGS)
 
 
 @pytest.fixture
@@ -69,49 +71,12 @@ def studio(tmp_path):
     shut_down(studio)
 
 
-@pytest.fixture
-def chromium():
-    """The path of the browser."""
-    path = shutil.which("chromium") or shutil.which("google-chrome")
-    return path or pytest.skip("Chromium is not installed")
-
-
-def shut_down(studio):
-    """Cancels the active task and joins the worker thread."""
-    studio.task.is_cancelled = True
-    studio._executor.shutdown()
-
-
-def wait_until(condition, seconds=120):
-    deadline = time.monotonic() + seconds
-    while not condition():
-        assert time.monotonic() < deadline, "timed out"
-        time.sleep(0.01)
-
-
 def wait_for_preview(studio):
     def is_tracking_other_frames():
         return studio.preview.result and studio.preview.text.startswith("tracking")
 
     wait_until(lambda: studio.future.done() or is_tracking_other_frames())
     assert studio.video_job.error == ""
-
-
-def wait_for_job(studio):
-    wait_until(lambda: not studio.is_running)
-    assert studio.video_job.error == ""
-
-
-def properties_of(studio, component):
-    """Returns the current properties of a component."""
-    components = {}
-
-    def declare(_, name, **properties):
-        components[name] = properties
-        return nullcontext()
-
-    render(studio, declare)
-    return components[component]
 
 
 def preview_arrays(studio):
@@ -178,7 +143,7 @@ def test_result_keeps_the_name_of_its_style(studio):
     wait_for_preview(studio)
     assert studio.result.name == "clip.a style.mp4"
     assert properties_of(studio, "download")["label"] == "Download result: A style"
-    assert properties_of(studio, "result")["label"] == "Result: A style"
+    assert properties_of(studio, "result")["label"] == "Result: A style, with earlier settings"
     run_job(studio)
     assert studio.result.name == "clip.starry-night.mp4"
     assert properties_of(studio, "download")["label"] == "Download result: Starry night"
@@ -399,13 +364,6 @@ def test_all_people_are_selected_by_name(studio):
 @pytest.fixture
 def searches(monkeypatch):
     return replace_models(monkeypatch)
-
-
-def run_job(studio, **fields):
-    studio.update(**fields)
-    studio.start()
-    wait_until(lambda: not studio.is_running)
-    return properties_of(studio, "status")["value"]
 
 
 def test_people_are_tracked_once_for_all_styles(studio, searches, tmp_path):
@@ -743,68 +701,6 @@ def test_unreadable_input_leaves_parameters_unchanged(studio, tmp_path):
     assert studio.parameters is before
 
 
-@pytest.fixture
-def server(request, tmp_path, monkeypatch):
-    """The address at which a new studio is served, and that studio. The parameter is `--host`."""
-    monkeypatch.setattr("secrets.token_urlsafe", lambda _=None: "password")
-    monkeypatch.setenv("GRADIO_TEMP_DIR", str(tmp_path / ".cache" / "uploads"))
-    studio = Studio(bundled_styles())
-    page = build_page(studio)
-    monkeypatch.setattr("webbrowser.open", bool)
-    launch(page, getattr(request, "param", None))
-    yield page.local_url, studio
-    shut_down(studio)
-    page.close()
-    gc.collect()  # keeps Gradio's unclosed-file warnings out of other tests
-
-
-@pytest.fixture
-def open_tab(chromium, server):
-    """A function that shows the studio in a new tab. No request may leave the local address."""
-    sync_api = pytest.importorskip("playwright.sync_api")
-    address, _ = server
-    requested_urls = []
-
-    def open_tab():
-        # A screen of 1366×768, without the bars of the browser and the system.
-        tab = browser.new_page(viewport={"width": 1366, "height": 620})
-        tab.set_default_timeout(60_000)
-        tab.on("request", lambda request: requested_urls.append(request.url))
-        tab.goto(address)
-        return tab
-
-    with sync_api.sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=chromium)
-        yield open_tab
-        browser.close()
-    network_urls = [url for url in requested_urls if url.startswith(("http", "ws"))]
-    assert network_urls
-    assert all(address in url for url in network_urls)
-
-
-@pytest.fixture
-def browser_tab(open_tab, server):
-    """A tab of Chromium that shows a new studio, and that studio."""
-    _, studio = server
-    return open_tab(), studio
-
-
-@pytest.fixture
-def no_previews(monkeypatch):
-    """Saves the time of previews in a test that looks only at the controls."""
-    monkeypatch.setattr(FramePreview, "run", lambda _: None)
-
-
-def wait_for_command(tab, text):
-    """Waits until the displayed command contains a text."""
-    tab.wait_for_function(f"document.querySelector('#command textarea')?.value.includes('{text}')")
-
-
-def open_video(tab, path):
-    tab.set_input_files("#open input", path)
-    wait_for_command(tab, path.name)
-
-
 def css_label(element):
     """Returns the text that the style sheet adds after an element, or `none`."""
     return element.evaluate("element => getComputedStyle(element, '::after').content")
@@ -1136,14 +1032,6 @@ def choose_file(tab, zone, path):
     with tab.expect_file_chooser() as chooser:
         tab.click(zone)
     chooser.value.set_files(path)
-
-
-def close_toast(tab):
-    """Waits for a message, closes it, and returns its text."""
-    text = tab.inner_text(".toast-message-text")
-    tab.dispatch_event(".toast-close", "click")  # a real click would wait for the animation
-    tab.wait_for_selector(".toast-body", state="detached")
-    return text
 
 
 @pytest.fixture

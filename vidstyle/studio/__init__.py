@@ -3,17 +3,6 @@
 All state lives on the server, so a tab can be closed and reopened while a job runs.
 
 Read `session` first. This module starts the server.
-
-- `session`: the `Studio` class, which holds the state and implements the event handlers.
-- `view`: declares the page's components, with their properties and handlers, from the state.
-- `page`: builds the components with Gradio, and keeps the browser in sync.
-- `parameters`: the values of the controls, and their translation into jobs.
-- `selection`: the objects that the user has selected, and their tracked masks.
-- `tasks`: the background tasks, which preview one frame or stylize the whole input.
-- `estimate`: the run time of the whole input, estimated from the preview.
-- `equivalent_command`: the command line that is equivalent to the job.
-- `messages`: the warnings and errors that the page shows.
-- `access`: the middleware that refuses requests from other websites.
 """
 
 import os
@@ -35,6 +24,7 @@ from vidstyle.errors import UsageError
 from vidstyle.paths import delete_directory, find_cache_directory
 from vidstyle.studio.access import LOCAL_MIDDLEWARE
 from vidstyle.studio.page import LAUNCH_OPTIONS, build_page
+from vidstyle.studio.results import find_results
 from vidstyle.studio.session import Studio
 
 _RETENTION_SECONDS = 7 * 24 * 3600
@@ -57,7 +47,7 @@ def main(source: Path | None, styles: Sequence[Path], device: str, host: str | N
     cache = find_cache_directory() / "studio"
     delete_expired_uploads(cache)
     os.environ["GRADIO_TEMP_DIR"] = str(cache)
-    studio = Studio([*styles, *bundled_styles()], device)
+    studio = Studio([*styles, *bundled_styles()], device, find_results(cache))
     # A browser that is loading the page would slow the preview down, and so inflate the estimate.
     with studio.postpone_tasks(_MAX_PAGE_LOAD_SECONDS) as start_tasks:
         if source is not None:

@@ -3,12 +3,12 @@
 from collections.abc import Mapping
 from pathlib import Path
 
-from vidstyle.config.flags import format_command
+from vidstyle.config.flags import format_command, format_path, quote_words
 from vidstyle.studio.parameters import Parameters
 
 
-def format_equivalent_command(parameters: Parameters, upload_names: Mapping[Path, str]) -> str:
-    """Returns the command that runs the job in a directory that holds the user's files.
+def name_files(parameters: Parameters, upload_names: Mapping[Path, str]) -> dict[Path, Path]:
+    """Returns the name of each of the job's files in a directory that holds the user's files.
 
     Of different files with one name, all but the first are named by their full paths.
 
@@ -16,14 +16,20 @@ def format_equivalent_command(parameters: Parameters, upload_names: Mapping[Path
         upload_names: the path of each uploaded copy → the name of the user's own file.
     """
     job = parameters.job
-    source = Path(upload_names.get(job.source, job.source.name))
-    owners = {source: job.source}  # argument → the file that it stands for
+    names = {job.source: Path(upload_names.get(job.source, job.source.name))}
+    styles = (path for look in job.list_looks() for path in look.styles)
+    for path in *styles, *map(Path, job.settings.keyframes):
+        name = Path(upload_names.get(path, path))
+        names.setdefault(path, path.absolute() if name in names.values() else name)
+    return names
 
-    def to_argument(path: Path) -> Path:
-        argument = Path(upload_names.get(path, path))
-        return argument if owners.setdefault(argument, path) == path else path.absolute()
 
-    styles = [*map(to_argument, job.styles)]
-    keyframes = tuple(str(to_argument(Path(path))) for path in job.settings.keyframes)
+def format_equivalent_command(parameters: Parameters, upload_names: Mapping[Path, str]) -> str:
+    """Returns the command that runs the job in a directory that holds the user's files."""
+    job, names = parameters.job, name_files(parameters, upload_names)
+    styles = [names[path] for path in job.styles]
+    keyframes = tuple(str(names[Path(path)]) for path in job.settings.keyframes)
     settings = job.settings.override(keyframes=keyframes)
-    return format_command(source, styles, job.output, settings, parameters.preset)
+    command = format_command(names[job.source], styles, job.output, settings, parameters.preset)
+    config = quote_words(["--config", format_path(parameters.looks_name)])
+    return f"{command} {config}" if parameters.looks else command

@@ -27,7 +27,7 @@ def find_job_sizes(info: MediaInfo, settings: Settings) -> RenderFormat:
 def relative_cost(stylized: StylizedFrame, info: MediaInfo, settings: Settings) -> float:
     """Estimates the run time of a full job as a multiple of the run time of its preview.
 
-    The estimate assumes a single shot with moderate motion, and keyframes as in the studio's
+    The estimate is for a single shot. It assumes moderate motion, and keyframes as in the studio's
     presets. The cost of optimisation follows the first frame's largest pyramid level that gets
     optimiser steps, and most other costs follow the render size. Both costs grow with the side
     length rather than the area, since much of the work has a fixed resolution.

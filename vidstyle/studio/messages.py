@@ -5,9 +5,12 @@ import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
+from pathlib import Path
 
 from gradio.utils import get_upload_folder
 
+from vidstyle.errors import UsageError
+from vidstyle.media.decoding.video_decoder import is_audio_only
 from vidstyle.pipeline.job import tracked_masks
 from vidstyle.progress import PEOPLE_LOGGER
 
@@ -16,6 +19,17 @@ type Warnings = dict[str, str]
 
 _REWORDED_LOGGERS = (PEOPLE_LOGGER, tracked_masks.logger.name)
 """Names of the loggers whose warnings the studio's tasks give in the words of the page."""
+_PAGE_WORDS = {
+    "--size": "output size",
+    "--keyframes: ": "",
+    "--select: ": "",
+    "run the same command again": "press Resume",
+}
+"""Words of the command's messages → the words of the page."""
+_COMMAND_ADVICE = re.compile(
+    r"(?<!\S)--[a-z]|\b(write|use) \.\w|write the input's format|choose another format"
+)
+"""Matches advice that needs a flag or another output format, neither of which the page has."""
 
 _destination: ContextVar[Warnings | None] = ContextVar("warnings", default=None)
 """Receives the warnings that the current work logs, also from the threads of a `TaskQueue`."""
@@ -28,7 +42,7 @@ class _PageHandler(logging.Handler):
         warnings = _destination.get()
         if warnings is not None and record.name not in _REWORDED_LOGGERS:
             subject = next(iter(record.args or ()), "")  # usually a file
-            warnings.setdefault(f"{record.msg} {subject}", _shorten_uploads(record.getMessage()))
+            warnings.setdefault(f"{record.msg} {subject}", _reword(record.getMessage()))
 
 
 _HANDLER = _PageHandler(logging.WARNING)
@@ -46,9 +60,27 @@ def collect_warnings(warnings: Warnings) -> Iterator[None]:
 
 
 def format_error(error: Exception) -> str:
-    """Returns an error's message for the page, with upload paths and `--size` reworded."""
-    message = str(error).replace("--size", "output size")
-    return _shorten_uploads(message or repr(error))
+    """Returns an error's message for the page, without advice that the page cannot follow."""
+    return _reword(str(error) or repr(error))
+
+
+def refuse_audio(*paths: str) -> None:
+    """Raises UsageError for an audio file, which the decoders would report as damaged."""
+    for path in filter(is_audio_only, map(Path, paths)):
+        raise UsageError(f"{path} is an audio file without a picture; choose another file")
+
+
+def _reword(message: str) -> str:
+    """Returns a message of the form "problem; advice, or advice" in the words of the page."""
+    message = _shorten_uploads(message)
+    for words, replacement in _PAGE_WORDS.items():
+        message = message.replace(words, replacement)
+    problem, *clauses = message.split("; ")
+    options = (
+        [option for option in clause.split(", or ") if not _COMMAND_ADVICE.search(option)]
+        for clause in clauses
+    )
+    return "; ".join([problem, *filter(None, map(", or ".join, options))])
 
 
 def _shorten_uploads(text: str) -> str:

@@ -79,7 +79,8 @@ def build_page(studio: Studio) -> gr.Blocks:
 
     def sync(previous: Snapshot) -> dict[Any, Any]:
         """Returns the component updates for a tab that currently displays the state `previous`."""
-        interval = _IDLE_POLL_INTERVAL_SECONDS if studio.future.done() else _POLL_INTERVAL_SECONDS
+        is_idle = studio.survey_future.done()
+        interval = _IDLE_POLL_INTERVAL_SECONDS if is_idle else _POLL_INTERVAL_SECONDS
         render(studio, declare)  # after choosing the interval, so as not to miss a task's end
         updates: dict[Any, Any] = {tab_snapshot: dict(current), timer: interval}
         for name, properties in current.items():
@@ -135,10 +136,9 @@ def build_page(studio: Studio) -> gr.Blocks:
             if name == "brush":
                 listener.then(None, js="() => window.endStroke()")
         gr.on([page.load, timer.tick], sync, tab_snapshot, outputs, **options)
-        # The exported frame is written on demand, then downloaded through a hidden button.
-        export = components["export-frame"].click(
-            studio.export_frame, None, components["download-frame"], **options
-        )
-        export.then(None, js="() => document.querySelector('#download-frame').click()")
+        # These files are written on demand, then downloaded through a hidden button.
+        for name, write in ("export-frame", studio.export_frame), ("save-looks", studio.save_looks):
+            export = components[name].click(write, None, components["download-file"], **options)
+            export.then(None, js="() => document.querySelector('#download-file').click()")
     page._queue.sleep_when_free = _QUEUE_INTERVAL_SECONDS
     return page

@@ -1,22 +1,40 @@
 """The values of the studio's controls, and their translation into jobs."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property, lru_cache
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from vidstyle.config.settings import Settings
+from vidstyle.config.shot_looks import choose_look
+from vidstyle.config.values import NO_STYLE
 from vidstyle.media.decoding.source import Source
 from vidstyle.media.images.sequences import LiteralPath, frame_name
 from vidstyle.paths import shorten_name
 from vidstyle.pipeline.job.description import Job
 from vidstyle.pipeline.preview.previews import preview_settings
+from vidstyle.pipeline.workspace.layout import make_key
 from vidstyle.studio.selection import Selection
 from vidstyle.types import Frame
 
 PREVIEW_SIDE_PX = 512
 """Longest side, in pixels, at which frames are previewed on the page."""
+WEIGHT_LIMITS = 0.1, 10
+"""The lowest and the highest style weight that the page offers."""
+_FINISHING = "strength", "preserve_color", "preserve_brightness"
+"""The fields, and settings of the same name, that change no stylized frame."""
+LOOK_KEYWORDS = {"weight": "style_weight", "scale": "style_scale"} | {
+    name: name for name in ("motifs", "preserve_skin", "preserve_faces", *_FINISHING)
+}
+"""Each field besides `styles` that a shot can set for itself → the keyword of its setting."""
+
+
+class Shot(NamedTuple):
+    """A shot of the input: the indices of its frames, and of the frame that stands for it."""
+
+    frames: range
+    frame: int
 
 
 @dataclass(frozen=True)
@@ -68,6 +86,78 @@ class Parameters:
     """The device for stylization and tracking, as for `--device`."""
     tracked_ranges: set[range] = field(default_factory=set, compare=False)
     """The ranges of frames in which a job has tracked all people. Copies share the set."""
+    shots: list[Shot] = field(default_factory=list, compare=False)
+    """The input's shots. Copies share the list, which is empty until a `Survey` has filled it."""
+    looks: Mapping[Shot, Mapping[str, Any]] = field(default_factory=dict)
+    """The fields in which shots differ from the film. Empty `styles` leave a shot as filmed."""
+    edits_shot: bool = False
+    """Whether the controls set the look of the previewed shot, instead of the film's."""
+
+    @property
+    def has_cuts(self) -> bool:
+        """Whether the input is known to have several shots."""
+        return len(self.shots) > 1
+
+    @property
+    def shot(self) -> Shot | None:
+        """The shot of the previewed frame. None until the shots are known."""
+        return next((shot for shot in self.shots if self.frame in shot.frames), None)
+
+    @cached_property
+    def displayed(self) -> Parameters:
+        """The values that the controls show, which are the previewed shot's with `edits_shot`."""
+        look = self.looks.get(self.shot, {}) if self.edits_shot and self.shot else {}
+        shown = replace(self, **look)
+        return replace(shown, blend_styles=self.blend_styles or len(shown.styles) > 1)
+
+    @cached_property
+    def whole_film(self) -> Parameters:
+        """The parameters for all frames, without a selection, which may not be tracked yet."""
+        ends: dict[str, Any] = {"first_frame": 0, "last_frame": self.source.info.frames - 1}
+        return replace(self, selection=Selection(self.source), select_people=False, **ends)
+
+    @property
+    def directory(self) -> Path:
+        """The directory of the input's workspace and thumbnails, beside the upload."""
+        path = self.source.info.path
+        return path.parent / make_key(path.name)
+
+    @property
+    def looks_name(self) -> str:
+        """The name of the settings file that has the looks."""
+        return f"{shorten_name(self.source.info.path.stem)}.looks.toml"
+
+    def find_look(self, shot: Shot | None) -> int:
+        """Returns the position of a shot's look in the job's `list_looks`."""
+        indices = {look: own.frame for look, own in enumerate(self._sorted_shots, 1)}
+        return choose_look(shot.frames, indices, self.job.settings) if shot else 0
+
+    @cached_property
+    def _sorted_shots(self) -> list[Shot]:
+        return sorted(self.looks, key=lambda shot: shot.frame)
+
+    def list_entries(self, name_style: Callable[[str], str] = str) -> list[dict[str, Any]]:
+        """Returns the looks as the value of the setting `shots`."""
+        entries = []
+        for shot in self._sorted_shots:
+            look = dict(self.looks[shot])
+            entry: dict[str, Any] = {"at": f"{shot.frame}f"}
+            if (styles := look.pop("styles", None)) is not None:
+                paths = [*styles, *self.object_styles]
+                entry["style"] = [*map(name_style, paths)] if styles else NO_STYLE
+            entries.append(entry | {LOOK_KEYWORDS[name]: value for name, value in look.items()})
+        return entries
+
+    @property
+    def has_selection(self) -> bool:
+        """Whether objects or all people are selected."""
+        return bool(self.selection.objects) or self.select_people
+
+    @property
+    def object_styles(self) -> list[str]:
+        """The selection's own style, if any. A style without a mask fills the remaining region."""
+        mode = self.mask_mode
+        return [mode] if self.has_selection and mode and mode not in ("exclude", "only") else []
 
     @property
     def frames(self) -> range:
@@ -105,7 +195,14 @@ class Parameters:
             parameters = replace(self, paintings=nearest)
         output = frame_name(self.frame)
         job = parameters._create_job(output, self.selection.directory / output)
-        return replace(job, settings=preview_settings(job.settings))
+        settings, styles = job.list_looks()[self.find_look(self.shot)]
+        settings = settings.override(**{name: getattr(Parameters, name) for name in _FINISHING})
+        return replace(job, styles=styles, settings=preview_settings(settings))
+
+    @property
+    def stored_job(self) -> Job:
+        """`job` with the output that all jobs on the input have, so that they share a workspace."""
+        return replace(self.job, output=self.directory / f"stylized{self.job.output.suffix}")
 
     @cached_property
     def job(self) -> Job:
@@ -116,9 +213,6 @@ class Parameters:
         return self._create_job(
             shorten_name(f"{info.path.stem}.{self.style_name}") + f".{extension}",
             self.selection.directory,
-            strength=self.strength,
-            preserve_color=self.preserve_color,
-            preserve_brightness=self.preserve_brightness,
             size=self.size or None,
             **span if len(self.frames) < info.frames else {},
         )
@@ -132,21 +226,14 @@ class Parameters:
         """
         styles = [*self.styles]
         paintings = [*self.paintings.values()]
-        keywords.update(
-            style_weight=self.weight,
-            style_scale=self.scale,
-            motifs=self.motifs,
-            preserve_skin=self.preserve_skin,
-            preserve_faces=self.preserve_faces,
-            keyframes=paintings,
-        )
-        if self.selection.objects or self.select_people:
+        keywords |= {keyword: getattr(self, name) for name, keyword in LOOK_KEYWORDS.items()}
+        keywords.update(keyframes=paintings, shots=self.list_entries())
+        if self.has_selection:
             paths = [mask_path] * (len(styles) or 1)  # a painting stands in for a missing style
             keywords |= {"mask": paths} if self.selection.objects else {"select": "person"}
             keywords["mask_invert"] = self.mask_mode != "only"
-            if self.mask_mode and self.mask_mode not in ("exclude", "only"):
-                # A style without a mask fills the remaining region.
-                styles = [*(styles or paintings[:1]), self.mask_mode]
+            if self.object_styles:
+                styles = [*(styles or paintings[:1]), *self.object_styles]
         settings = Settings.load(self.preset, device=self.device, **keywords)
         return Job.from_paths(
             self.source.info.path, [*map(Path, styles)], LiteralPath(output), settings

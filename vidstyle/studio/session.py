@@ -8,6 +8,7 @@ from contextvars import Context
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
+from textwrap import shorten
 from typing import Any
 
 from PIL import Image
@@ -21,10 +22,15 @@ from vidstyle.media.images.sequences import frame_name
 from vidstyle.pipeline.job.description import Job
 from vidstyle.pipeline.job.painting_files import find_paintings
 from vidstyle.studio.estimate import relative_cost
-from vidstyle.studio.messages import Warnings, collect_warnings, format_error
-from vidstyle.studio.parameters import Parameters
+from vidstyle.studio.looks_file import find_style, read_looks, write_looks
+from vidstyle.studio.messages import Warnings, collect_warnings, format_error, refuse_audio
+from vidstyle.studio.parameters import LOOK_KEYWORDS, Parameters, Shot
 from vidstyle.studio.selection import Selection
+from vidstyle.studio.survey import Survey
 from vidstyle.studio.tasks import FramePreview, VideoJob
+
+_MAX_KEY_LIST_CHARACTERS = 200
+"""Greatest length of the list of a file's unusable settings, in characters."""
 
 
 class Studio:
@@ -35,6 +41,7 @@ class Studio:
     Args:
         styles: the style images to offer, at least one. The first image is selected at the start.
         device: the device to stylize on, as for `--device`.
+        results: the results of earlier sessions, oldest first.
 
     Attributes:
         upload_names: the path of each uploaded copy → the name of the user's own file. The copy's
@@ -50,9 +57,15 @@ class Studio:
         future: the future of `task`, which is done when no task is running or queued.
         result: the output of the last job that was completed, even if another input is open.
         result_parameters: the parameters of the job that has written `result`.
+        results: the files of all results, oldest first.
+        survey: the survey of the shots, which follows `task`.
+        survey_future: the future of `survey`, which is done when the worker thread is idle.
+        awaited_styles: the styles that a loaded file names for a shot, until all are uploaded.
     """
 
-    def __init__(self, styles: Sequence[Path], device: str = "auto") -> None:
+    def __init__(
+        self, styles: Sequence[Path], device: str = "auto", results: Sequence[Path] = ()
+    ) -> None:
         self.available_styles = [*map(str, styles)]
         self.upload_names: dict[Path, str] = {}
         self.warnings: Warnings = {}
@@ -68,6 +81,10 @@ class Studio:
         self.future = self._executor.submit(lambda: None)
         self.result: Path | None = None
         self.result_parameters = self.parameters
+        self.results = [*results]
+        self.survey = Survey(self.parameters, self.task, None)
+        self.survey_future = self.future
+        self.awaited_styles: dict[Shot, list[str]] = {}
         self._requested_frame = 0
 
     @property
@@ -81,10 +98,16 @@ class Studio:
         Returns None until the preview is complete, and for a black frame, which takes no steps.
         """
         sample = self.preview.result
+        if sample and not sample.checkpoint and self.parameters.has_cuts:  # as for a filmed shot
+            samples = (preview.result for preview in reversed(self.previews.values()))
+            sample = next((other for other in samples if other and other.checkpoint), None)
         if not (sample and sample.checkpoint):
             return None
-        info = replace(self.parameters.source.info, frames=len(self.parameters.frames))
-        return sample.seconds * relative_cost(sample, info, self.parameters.job.settings)
+        infos = [
+            replace(self.parameters.source.info, frames=n) for n in self.survey.count_open_frames()
+        ]
+        cost = sum(relative_cost(sample, info, self.parameters.job.settings) for info in infos)
+        return sample.seconds * cost
 
     @contextmanager
     def postpone_tasks(self, max_seconds: float) -> Iterator[Callable[[], None]]:
@@ -99,11 +122,13 @@ class Studio:
     def open(self, path: str) -> None:
         """Opens a video or image, and resets the parameters that belong to the previous input."""
         self._refuse_during_job()
+        refuse_audio(path)
         warnings: Warnings = {}
         with collect_warnings(warnings):
             source = open_source(Path(path))
         self.warnings = warnings
         self.previews = {}
+        self.awaited_styles = {}
         self._requested_frame = source.info.frames // 2
         self._show_preview(
             replace(
@@ -112,6 +137,9 @@ class Studio:
                 selection=Selection(source),
                 paintings={},
                 tracked_ranges=set(),
+                shots=[],
+                looks={},
+                edits_shot=False,
                 size=0,
                 first_frame=0,
                 last_frame=source.info.frames - 1,
@@ -123,25 +151,35 @@ class Studio:
     def update(self, **fields: Any) -> None:
         """Updates fields of `Parameters`, and refreshes the preview.
 
-        The previewed frame is kept inside the range to stylize, except to show a painting.
+        The previewed frame is kept inside the range to stylize, except to show a painting or a
+        chosen shot. While a shot is chosen, the fields of a look apply to that shot alone.
         A change of the preset moves the sliders in which the two presets differ.
 
         Raises:
-            UsageError: the job is running, or all people would be selected with a blend of styles.
+            UsageError: the job is running, or the selection does not fit a blend of styles.
         """
         self._refuse_during_job()
+        if "styles" in fields or "blend_styles" in fields:
+            shown = replace(self.parameters.displayed, **fields)
+            # Gradio lists the styles in the order of selection.
+            fields["styles"] = shown.styles if shown.blend_styles else shown.styles[-1:]
+        edited = (
+            self.parameters.shot if fields.get("edits_shot", self.parameters.edits_shot) else None
+        )
+        restyles = edited and fields.get("styles", ()) not in ((), self.parameters.displayed.styles)
+        if edited:
+            fields = _move_into_look(self.parameters, edited, fields)
         if "preset" in fields:
             fields = _find_preset_changes(self.parameters.preset, fields["preset"]) | fields
         parameters = replace(self.parameters, **fields)
         # A half-typed end of the range must not move the preview for good.
         requested_frame = fields.get("frame", self._requested_frame)
-        frame = min(max(requested_frame, parameters.frames[0]), parameters.frames[-1])
+        shown_frames = (parameters.whole_film if parameters.edits_shot else parameters).frames
+        frame = min(max(requested_frame, shown_frames[0]), shown_frames[-1])
         # A painting outside the range must stay reachable, so that the user can remove it.
         if fields.get("frame") in parameters.paintings:
             frame = parameters.frame
         styles = parameters.styles
-        if not parameters.blend_styles:
-            styles = styles[-1:]  # Gradio lists the styles in the order of selection
         if parameters.select_people and len(styles) > 1:  # a blend needs one mask per style
             raise UsageError(
                 "“Select all people” cannot be combined with a blend. Untick “Blend several "
@@ -149,7 +187,16 @@ class Studio:
             )
         if not styles and not parameters.paintings:
             styles = self.parameters.styles or self.available_styles[:1]
-        parameters = replace(parameters, styles=styles, frame=frame)
+        counts = {len(look.get("styles", ())) for look in parameters.looks.values()} - {0}
+        if parameters.has_selection and counts - {len(styles) or 1}:  # all looks share the masks
+            raise UsageError(
+                "With a selection, a shot must have as many styles as the film. "
+                "Clear the selection, or use no blend."
+            )
+        if edited and restyles:
+            self.awaited_styles.pop(edited, None)
+        looks = {shot: look for shot, look in parameters.looks.items() if look}
+        parameters = replace(parameters, styles=styles, frame=frame, looks=looks)
         if not self.previews:
             self.parameters = parameters
         else:
@@ -157,13 +204,72 @@ class Studio:
             self._show_preview(parameters)
 
     def add_styles(self, paths: Sequence[str]) -> None:
-        """Offers and selects new style images. With `blend_styles`, the current styles stay too."""
+        """Offers and selects new style images. With `blend_styles`, the current styles stay too.
+
+        Images that a loaded settings file has asked for go to their shots instead.
+        """
         self._refuse_during_job()
+        refuse_audio(*paths)
         with collect_warnings(self.warnings):
             for path in paths:
                 read_style(Path(path))
         self.available_styles = [*dict.fromkeys([*self.available_styles, *paths])]
-        self.update(styles=[*dict.fromkeys([*self.parameters.styles, *paths])])
+        if self._list_awaited(lambda style: style in paths):
+            self._apply_looks(self.awaited_styles, looks=self.parameters.looks)
+        else:
+            self.update(styles=[*dict.fromkeys([*self.parameters.displayed.styles, *paths])])
+
+    def choose_shot(self, number: int) -> None:
+        """Previews a shot, counted from 1, and gives it the controls. 0 gives them to the film."""
+        if 0 < number <= len(self.parameters.shots):
+            self.update(edits_shot=True, frame=self.parameters.shots[number - 1].frame)
+        else:
+            self.update(edits_shot=False)
+
+    def reset_look(self) -> None:
+        """Returns the previewed shot to the film's look."""
+        if shot := self.parameters.shot:
+            self.update(looks={**self.parameters.looks, shot: {}})
+            self.awaited_styles.pop(shot, None)
+
+    def save_looks(self) -> Path:
+        """Writes the looks as a settings file."""
+        return write_looks(self.parameters, self.upload_names)
+
+    def load_looks(self, path: str) -> None:
+        """Replaces the looks by those of a settings file. Raises UsageError if it is invalid."""
+        fields, style_names, ignored = read_looks(Path(path), self.parameters)
+        self._apply_looks(style_names, edits_shot=False, **fields)
+        self.warnings.pop("looks", None)
+        if ignored:
+            keys = shorten(", ".join(ignored), _MAX_KEY_LIST_CHARACTERS)
+            self.warnings["looks"] = f"The page cannot use these settings of the file: {keys}."
+
+    @property
+    def missing_styles(self) -> list[str]:
+        """The styles that a loaded file names, and that are neither uploaded nor bundled."""
+        return self._list_awaited(lambda style: style is None)
+
+    def _find_style(self, name: str) -> str | None:
+        return find_style(name, self.available_styles, self.upload_names)
+
+    def _list_awaited(self, accepts: Callable[[str | None], bool]) -> list[str]:
+        names = dict.fromkeys(name for names in self.awaited_styles.values() for name in names)
+        return [name for name in names if accepts(self._find_style(name))]
+
+    def _apply_looks(self, style_names: dict[Shot, list[str]], **fields: Any) -> None:
+        """Updates `looks` and other fields, with the named styles of each shot that lacks none."""
+        looks, awaited = dict(fields.pop("looks")), {}
+        for shot, names in style_names.items():
+            styles = [*map(self._find_style, names)]
+            if None in styles:
+                awaited[shot] = names
+            else:
+                # A saved look ends with the selection's own style, which the job adds again.
+                is_added = styles[1:] and styles[-1:] == self.parameters.object_styles
+                looks[shot] = {**looks.get(shot, {}), "styles": styles[:-1] if is_added else styles}
+        self.update(looks=looks, **fields)
+        self.awaited_styles = awaited
 
     def begin_selection(self) -> None:
         """Enters selection mode, at the range's first frame that lacks an object, if any."""
@@ -213,6 +319,7 @@ class Studio:
         Raises:
             VidstyleError: a file cannot be read or matches no frame, or no file has been edited.
         """
+        refuse_audio(*paths)
         source = self.parameters.source
         with collect_warnings(self.warnings):
             found = find_paintings(paths, source)
@@ -237,6 +344,7 @@ class Studio:
         if self.is_running:
             return
         self.update(mask_mode=self.parameters.mask_mode or "exclude")
+        self.video_job.earlier_results = self.results
         self._submit(self.video_job)
 
     def stop(self) -> None:
@@ -280,6 +388,10 @@ class Studio:
         task.is_cancelled = False
         self.task = task
         self.future = self._executor.submit(self._run, task)
+        self.survey.is_cancelled = True
+        self.survey = survey = Survey(self.parameters, task, self.survey)
+        # After Stop or an error, nothing is stylized until the user acts again.
+        self.survey_future = self._executor.submit(lambda: survey.run(not self.video_job.error))
 
     def _run(self, task: FramePreview | VideoJob) -> None:
         """Runs a task in the worker thread, and records its output or error for the page."""
@@ -291,6 +403,7 @@ class Studio:
                 task.run()
             if (job := self.video_job).output:
                 self.result, self.result_parameters = job.output, job.parameters
+                self.results = [*dict.fromkeys([*self.results, job.output])]
         except CancelledError:
             pass  # the task may have been submitted again, which resets `is_cancelled`
         except Exception as error:
@@ -298,6 +411,19 @@ class Studio:
                 self.video_job.error = format_error(error)
                 is_refused = isinstance(error, UsageError)
                 self.video_job.can_resume = task is self.video_job and not is_refused
+
+
+def _move_into_look(film: Parameters, shot: Shot, fields: dict[str, Any]) -> dict[str, Any]:
+    """Returns `fields` with those of a look moved to a shot, which keeps only what differs."""
+    own = {name: value for name, value in fields.items() if name in ("styles", *LOOK_KEYWORDS)}
+    if not own:
+        return fields
+    look = {**film.looks.get(shot, {}), **own}
+    for name, value in own.items():
+        if value == getattr(film, name) and value != []:
+            del look[name]
+    others = {name: value for name, value in fields.items() if name not in own}
+    return others | {"looks": {**film.looks, shot: look}}
 
 
 def _find_preset_changes(old_preset: str, new_preset: str) -> dict[str, float]:

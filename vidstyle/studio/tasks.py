@@ -1,12 +1,13 @@
 """The studio's background tasks: a preview of one frame, and stylization of the whole input."""
 
+from collections.abc import Sequence
 from concurrent.futures import CancelledError
-from dataclasses import replace
 from itertools import chain
 from pathlib import Path
 
 from PIL import Image
 
+from vidstyle.config.settings import Settings
 from vidstyle.console import ProgressMeter
 from vidstyle.errors import UsageError
 from vidstyle.pipeline.job.job_inputs import JobInputs
@@ -14,11 +15,10 @@ from vidstyle.pipeline.job.preparation import PreparedJob, prepare_preview
 from vidstyle.pipeline.job.tracked_masks import NothingSelectedError, list_presence
 from vidstyle.pipeline.run import run_job
 from vidstyle.pipeline.workspace.frame_store import FrameStore
-from vidstyle.pipeline.workspace.layout import make_key
 from vidstyle.progress import Step
 from vidstyle.studio.messages import Warnings
 from vidstyle.studio.parameters import PREVIEW_SIDE_PX, Parameters
-from vidstyle.studio.selection import make_directory
+from vidstyle.studio.results import keep_result
 from vidstyle.subjects.people import WITHOUT_DINOV2
 from vidstyle.temporal.driver import StylizedFrame
 from vidstyle.types import Frame, ImageArray, to_uint8
@@ -56,8 +56,13 @@ class Task(ProgressMeter):
 
     def show_frame(self, frame: Frame, stylized: ImageArray) -> None:
         """Composites a stylized image over its content frame, and stores the pair in `images`."""
-        image = self._inputs.finish_preview(stylized, frame, self.parameters.job.settings)
+        image = self._inputs.finish_preview(stylized, frame, *self._find_finishing(frame))
         self.images = Image.fromarray(frame.rgb), Image.fromarray(to_uint8(image))
+
+    def _find_finishing(self, frame: Frame) -> tuple[Settings, int]:
+        """Returns the settings that composite a frame, and the frame's look in `_inputs`."""
+        parameters = self.parameters
+        return parameters.job.list_looks()[parameters.find_look(parameters.shot)].settings, 0
 
     def check_detector(self, job: PreparedJob) -> None:
         """Adds a warning if a job needs DINOv2, and has to do without."""
@@ -129,6 +134,10 @@ class VideoJob(Task):
     """Whether the job was stopped or has failed in a way that another attempt can get past."""
     output: Path | None = None
     """Path of the stylized file. None until the job is complete."""
+    store: FrameStore | None = None
+    """The job's frames. None until the job begins to stylize."""
+    earlier_results: Sequence[Path] = ()
+    """The results whose names `output` must not have."""
 
     def run(self) -> None:
         """Runs the job, and reuses the shots that earlier jobs on the same input have stylized.
@@ -142,18 +151,19 @@ class VideoJob(Task):
         self.check_detector(preview_job)
         self._inputs = JobInputs(preview_job)
         self._content_frames = self._inputs.source.frames()
-        path = job.source.parent / make_key(job.source.name) / f"stylized{job.output.suffix}"
-        self._workspace = replace(job, output=path).workspace_directory
         try:
-            output = run_job(replace(job, output=path), self, overwrite=True, keep_workspace=True)
+            output = run_job(self.parameters.stored_job, self, overwrite=True, keep_workspace=True)
         except NothingSelectedError:
             raise UsageError(
                 "No person found in these frames, so nothing would be stylized. "
                 "Untick “Select all people”."
             ) from None
         self._open_store()
-        # Each result needs its own URL, or the browser would keep showing the previous result.
-        self.output = output.replace(make_directory(self.parameters.source) / job.output)
+        self.output = keep_result(output, job.output, job.source, self.earlier_results)
+
+    def _find_finishing(self, frame: Frame) -> tuple[Settings, int]:
+        look = self.store.shot_of(frame.index).look if self.store else 0
+        return self._inputs.looks[look].settings, look
 
     def start(self, source: Path, total: int, done: int) -> None:
         """Begins to count the stylized frames, whose masks are tracked by now."""
@@ -162,7 +172,8 @@ class VideoJob(Task):
 
     def _open_store(self) -> None:
         """Gives the shown frames the job's tracked masks, and warns if those are all empty."""
-        self._inputs.frames = store = FrameStore(self._workspace)
+        store = FrameStore(self.parameters.stored_job.workspace_directory)
+        self._inputs.frames = self.store = store
         if self.parameters.select_people:
             self.parameters.tracked_ranges.add(self.parameters.frames)
             if not any(list_presence(store, 0)):

@@ -15,9 +15,12 @@ from vidstyle.media.images.files import read_style
 from vidstyle.media.images.sequences import format_frames
 from vidstyle.studio.equivalent_command import format_equivalent_command
 from vidstyle.studio.estimate import find_job_sizes
-from vidstyle.studio.parameters import Parameters
+from vidstyle.studio.looks_file import strip_directory
+from vidstyle.studio.parameters import WEIGHT_LIMITS, Parameters
+from vidstyle.studio.results import results_html
 from vidstyle.studio.selection import Selection
 from vidstyle.studio.session import Studio
+from vidstyle.studio.strip import STRIP_SCRIPT, strip_html
 from vidstyle.types import Frame
 
 type Declare = Callable[..., Any]
@@ -62,7 +65,7 @@ def render(studio: Studio, declare: Declare) -> None:
             component_type,
             name,
             on_input=lambda value: studio.update(**{field: convert(value)}),
-            value=getattr(studio.parameters, field),
+            value=getattr(studio.parameters.displayed, field),
             interactive=not studio.is_running,
             **properties,
         )
@@ -105,6 +108,7 @@ def _render_viewport(studio: Studio, declare: Declare, control: Declare) -> None
         js_on_load=_BRUSH_SCRIPT,
     )
     declare(gr.HTML, "hint", value=_selection_hint(selection), visible=is_selecting)
+    _render_shots(studio, declare, parameters.has_cuts and not is_selecting)
     frame_slider = partial(control, _Slider, convert=round, maximum=max(last_index, 1), step=1)
     with declare(gr.Row, "frames", visible=last_index > 0):
         # With these limits, the page holds back a half-typed number that is outside the range.
@@ -183,9 +187,47 @@ def _render_viewport(studio: Studio, declare: Declare, control: Declare) -> None
         "result",
         value=video,
         visible=bool(video),
-        label=f"Result: {_describe_result(studio)}",
+        label=f"Result: {_describe_result(studio)}"
+        + ", with earlier settings" * _is_outdated(studio),
         autoplay=True,
     )
+    earlier = results_html([file for file in studio.results if file != result])
+    declare(gr.HTML, "results", value=earlier, visible=bool(earlier))
+
+
+def _render_shots(studio: Studio, declare: Declare, is_visible: bool) -> None:
+    """Declares the strip of shots, and the tools for their looks."""
+    parameters = studio.parameters
+    look = parameters.looks.get(parameters.shot, {}) if parameters.shot else {}
+    declare(
+        gr.HTML,
+        "shots",
+        on_select=studio.choose_shot,
+        value=strip_html(studio) if is_visible else "",
+        visible=is_visible,
+        js_on_load=STRIP_SCRIPT,
+    )
+    is_idle = not studio.is_running
+    with declare(gr.Row, "shot-tools", visible=is_visible and parameters.edits_shot):
+        declare(
+            gr.Button,
+            "as-filmed",
+            on_click=partial(studio.update, styles=[]),
+            value="Leave as filmed",
+            interactive=is_idle and look.get("styles") != [],
+        )
+        declare(
+            gr.Button,
+            "reset-look",
+            on_click=studio.reset_look,
+            value="Return to the film's look",
+            interactive=is_idle and (bool(look) or parameters.shot in studio.awaited_styles),
+        )
+    with declare(gr.Row, "looks-tools", visible=is_visible):
+        declare(gr.Button, "save-looks", value="Save the looks")  # `page` attaches the handler
+        declare(
+            _Dropzone, "load-looks", on_upload=studio.load_looks, value=None, interactive=is_idle
+        )
 
 
 def _render_sidebar(studio: Studio, declare: Declare, control: Declare) -> None:
@@ -215,8 +257,8 @@ def _render_sidebar(studio: Studio, declare: Declare, control: Declare) -> None:
         control(
             _Slider,
             "weight",
-            minimum=0.1,
-            maximum=10,
+            minimum=WEIGHT_LIMITS[0],
+            maximum=WEIGHT_LIMITS[1],
             step=0.1,
             label="Style weight",
             info="From the input to an abstract painting.",
@@ -274,10 +316,11 @@ def _render_sidebar(studio: Studio, declare: Declare, control: Declare) -> None:
         declare(
             gr.HTML,
             "retention",
-            value="Results are kept for a week, so download yours.",
+            value="The settings have changed since this result. " * _is_outdated(studio)
+            + "Results are kept for a week, so download yours.",
             visible=bool(studio.result),
         )
-    declare(gr.DownloadButton, "download-frame", visible="hidden")
+    declare(gr.DownloadButton, "download-file", visible="hidden")
     declare(
         gr.Textbox,
         "command",
@@ -319,6 +362,12 @@ def _describe_result(studio: Studio) -> str:
     style = _format_style(studio.result_parameters.style_name)
     source = studio.result_parameters.source.info.path
     return style if source == studio.parameters.source.info.path else f"{style} ({source.name})"
+
+
+def _is_outdated(studio: Studio) -> bool:
+    """Returns whether the open input would now give another result than the one on the page."""
+    old, new = studio.result_parameters.job, studio.parameters.job
+    return bool(studio.result) and old.source == new.source and old != new
 
 
 def _select_label(selection: Selection) -> str:
@@ -365,15 +414,28 @@ def _status_html(studio: Studio) -> str:
         status = f'<progress value="{task.fraction}"></progress>{html.escape(task.text)}<br>'
     seconds = None if has_ended or studio.is_running else studio.estimate_seconds()
     if seconds is not None:
-        status += f"Stylizing will take about {format_duration(seconds)}. "
+        status += _describe_work(studio, seconds)
         status += _describe_enlargement(studio.parameters)
         if studio.parameters.has_untracked_people:
             status += (
                 "Tracking the people comes on top, once per clip and range, and can take longer."
             )
-    for message in filter(None, [video_job.error, *(studio.warnings | task.warnings).values()]):
+    missing = ", ".join(map(strip_directory, studio.missing_styles))
+    request = missing and f"The loaded looks need {missing}. Add them to your own style images."
+    warnings = (studio.warnings | task.warnings).values()
+    for message in filter(None, [video_job.error, request, *warnings]):
         status += f'<p role="alert">{html.escape(message)}</p>'
     return status
+
+
+def _describe_work(studio: Studio, seconds: float) -> str:
+    """Returns a sentence with the estimated duration, and in a film the number of open shots."""
+    shots = ""
+    if studio.parameters.has_cuts:
+        if not (count := len(studio.survey.count_open_frames())):
+            return "No shot has to be stylized, so the film is only encoded. "
+        shots = f" {count} of {len(studio.parameters.shots)} shots"
+    return f"Stylizing{shots} will take about {format_duration(seconds)}. "
 
 
 def _describe_enlargement(parameters: Parameters) -> str:

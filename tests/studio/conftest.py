@@ -1,0 +1,80 @@
+"""Fixtures of the studio. They import it late, since Gradio is optional."""
+
+import gc
+import shutil
+
+import pytest
+
+from tests.pipeline.helpers import fast_keywords
+
+FAST_SETTINGS = fast_keywords(working_size=128)  # halves the sides of the larger clips
+
+
+@pytest.fixture
+def fast_settings(monkeypatch):
+    """Uses a small working size, few iterations and shallow layers."""
+    monkeypatch.setattr("vidstyle.config.parsing.preset_values", lambda _: FAST_SETTINGS)
+
+
+@pytest.fixture
+def chromium():
+    """The path of the browser."""
+    path = shutil.which("chromium") or shutil.which("google-chrome")
+    return path or pytest.skip("Chromium is not installed")
+
+
+@pytest.fixture
+def server(request, tmp_path, monkeypatch):
+    """The address at which a new studio is served, and that studio. The parameter is `--host`."""
+    from tests.studio.helpers import shut_down
+    from vidstyle.studio import bundled_styles, launch
+    from vidstyle.studio.page import build_page
+    from vidstyle.studio.session import Studio
+
+    monkeypatch.setattr("secrets.token_urlsafe", lambda _=None: "password")
+    monkeypatch.setenv("GRADIO_TEMP_DIR", str(tmp_path / ".cache" / "uploads"))
+    studio = Studio(bundled_styles())
+    page = build_page(studio)
+    monkeypatch.setattr("webbrowser.open", bool)
+    launch(page, getattr(request, "param", None))
+    yield page.local_url, studio
+    shut_down(studio)
+    page.close()
+    gc.collect()  # keeps Gradio's unclosed-file warnings out of other tests
+
+
+@pytest.fixture
+def open_tab(chromium, server):
+    """A function that shows the studio in a new tab. No request may leave the local address."""
+    sync_api = pytest.importorskip("playwright.sync_api")
+    address, _ = server
+    requested_urls = []
+
+    def open_tab():
+        # A screen of 1366×768, without the bars of the browser and the system.
+        tab = browser.new_page(viewport={"width": 1366, "height": 620})
+        tab.set_default_timeout(60_000)
+        tab.on("request", lambda request: requested_urls.append(request.url))
+        tab.goto(address)
+        return tab
+
+    with sync_api.sync_playwright() as playwright:
+        browser = playwright.chromium.launch(executable_path=chromium)
+        yield open_tab
+        browser.close()
+    network_urls = [url for url in requested_urls if url.startswith(("http", "ws"))]
+    assert network_urls
+    assert all(address in url for url in network_urls)
+
+
+@pytest.fixture
+def browser_tab(open_tab, server):
+    """A tab of Chromium that shows a new studio, and that studio."""
+    _, studio = server
+    return open_tab(), studio
+
+
+@pytest.fixture
+def no_previews(monkeypatch):
+    """Saves the time of previews in a test that looks only at the controls."""
+    monkeypatch.setattr("vidstyle.studio.tasks.FramePreview.run", lambda _: None)

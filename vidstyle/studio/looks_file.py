@@ -1,0 +1,91 @@
+"""Saves the looks of a film as a settings file, and reads such a file without trusting it."""
+
+from collections.abc import Mapping
+from pathlib import Path, PureWindowsPath
+from typing import Any, NamedTuple
+
+import tomlkit
+
+from vidstyle.config.flags import format_path
+from vidstyle.config.loading import preset_values
+from vidstyle.config.parsing import parse_values
+from vidstyle.config.settings import Settings
+from vidstyle.config.shot_looks import choose_look
+from vidstyle.errors import UsageError
+from vidstyle.studio.equivalent_command import name_files
+from vidstyle.studio.parameters import LOOK_KEYWORDS, WEIGHT_LIMITS, Parameters, Shot
+from vidstyle.studio.selection import make_directory
+
+_FIELDS = {keyword: field for field, keyword in LOOK_KEYWORDS.items()}
+"""The settings that a file may set → the fields of `Parameters`. No such setting is a path."""
+
+
+class LoadedLooks(NamedTuple):
+    """What the page can use of a settings file."""
+
+    fields: dict[str, Any]
+    """New values of `Parameters`. The `looks` lack the styles, which may not be uploaded yet."""
+    style_names: dict[Shot, list[str]]
+    """The styles of each shot, as the file names them. No name may be opened as a path."""
+    ignored: list[str]
+    """The keys that the page has no control for."""
+
+
+def write_looks(parameters: Parameters, upload_names: Mapping[Path, str]) -> Path:
+    """Writes the settings file that the equivalent command names, and returns the file's path."""
+    names = name_files(parameters, upload_names)
+    values = {keyword: getattr(parameters, field) for keyword, field in _FIELDS.items()}
+    entries = parameters.list_entries(lambda path: format_path(names.get(Path(path), path)))
+    file = make_directory(parameters.source) / parameters.looks_name
+    file.write_text(tomlkit.dumps(values | {"shots": entries}), "utf-8")
+    return file
+
+
+def read_looks(file: Path, parameters: Parameters) -> LoadedLooks:
+    """Reads a settings file, and opens no other file. Raises UsageError if the file is invalid."""
+    ignored: list[str] = []
+
+    def keep_usable(table: Any, *others: str) -> Any:
+        """Drops all other keys before parsing, which would look for the files that they name."""
+        if not isinstance(table, dict):
+            return table  # `parse_values` refuses it
+        usable = {*_FIELDS, *others}
+        weight, (lowest, highest) = table.get("style_weight"), WEIGHT_LIMITS
+        if not (isinstance(weight, int | float) and lowest <= weight <= highest):
+            usable.remove("style_weight")
+        ignored.extend(key for key in table if key not in usable)
+        return {key: value for key, value in table.items() if key in usable}
+
+    def to_fields(values: Mapping[str, Any]) -> dict[str, Any]:
+        return {_FIELDS[key]: value for key, value in values.items() if key in _FIELDS}
+
+    values = keep_usable(preset_values(file), "shots")
+    if isinstance(values.get("shots"), list):
+        values["shots"] = [keep_usable(table, "at", "style") for table in values["shots"]]
+    try:
+        values = parse_values(values, Path())
+    except UsageError as error:
+        raise UsageError(f"{file}: {error}") from None
+    settings = Settings().override(shots=values.get("shots", ()))
+    indices = parameters.source.locate_looks(settings.shots)
+    looks, style_names = {}, {}
+    for shot in parameters.shots:
+        if look := choose_look(shot.frames, indices, settings):
+            entry = settings.shots[look - 1]
+            looks[shot] = to_fields(dict(entry.values))
+            if entry.styles is not None:
+                style_names[shot] = [*map(str, entry.styles)]
+    return LoadedLooks(to_fields(values) | {"looks": looks}, style_names, [*dict.fromkeys(ignored)])
+
+
+def find_style(name: str, styles: list[str], upload_names: Mapping[Path, str]) -> str | None:
+    """Returns the style on offer that a file names, by its path or else by its file name."""
+    if name in styles:
+        return name
+    by_name = {upload_names.get(Path(path), Path(path).name): path for path in styles}
+    return by_name.get(strip_directory(name))
+
+
+def strip_directory(name: str) -> str:
+    """Returns the file name in a path from any system."""
+    return PureWindowsPath(name).name
