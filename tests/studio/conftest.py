@@ -6,6 +6,7 @@ import shutil
 import pytest
 
 from tests.pipeline.helpers import fast_keywords
+from vidstyle.config.loading import is_built_in, preset_values
 
 FAST_SETTINGS = fast_keywords(working_size=128)  # halves the sides of the larger clips
 
@@ -13,7 +14,10 @@ FAST_SETTINGS = fast_keywords(working_size=128)  # halves the sides of the large
 @pytest.fixture
 def fast_settings(monkeypatch):
     """Uses a small working size, few iterations and shallow layers."""
-    monkeypatch.setattr("vidstyle.config.parsing.preset_values", lambda _: FAST_SETTINGS)
+    monkeypatch.setattr(
+        "vidstyle.config.parsing.preset_values",
+        lambda file: FAST_SETTINGS if is_built_in(file) else preset_values(file),
+    )
 
 
 @pytest.fixture

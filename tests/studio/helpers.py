@@ -76,7 +76,8 @@ def make_film(path, shot_count, length=4):
     random = np.random.default_rng(0)
     frames = []
     for _ in range(shot_count):
-        coarse = random.integers(0, 256, (6, 8, 3), np.uint8)
+        coarse = random.integers(0, 256, (24, 48, 3), np.uint8)
         image = cv2.resize(coarse, (96, 48), interpolation=cv2.INTER_CUBIC)
+        image = image // 2 + random.integers(0, 128, 3).astype(np.uint8)
         frames += [image[:, shift : shift + 64].copy() for shift in range(length)]
     return make_clip(path, frames)

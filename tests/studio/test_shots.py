@@ -83,7 +83,7 @@ def test_shot_gets_its_own_look_and_returns_to_the_films(film):
     settle(film)
     np.testing.assert_array_equal(*film.preview.images)
     assert list_labels(film) == ["Shot 1, as filmed", "Shot 2", "Shot 3, own look"]
-    assert [*map(Path.samefile, before, list_thumbnails(film))] == [False, True, False]
+    assert [file in before for file in list_thumbnails(film)] == [False, True, False]
     assert "Stylizing 2 of 3 shots" in properties_of(film, "status")["value"]
     film.choose_shot(3)
     assert film.parameters.preview_job.styles == (Path(style),)
