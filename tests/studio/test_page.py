@@ -90,7 +90,7 @@ def test_message_has_no_advice_for_the_command(message, expected):
 @pytest.mark.usefixtures("no_previews")
 def test_warning_about_audio_has_no_advice_for_the_command(tmp_path):
     studio = Studio(bundled_styles())
-    studio.open(str(make_clip(tmp_path / "clip.mkv", 2, audio="mp2")))
+    studio.open(str(make_clip(tmp_path / "clip.mkv", 2, audio="flac")))
     status = run_job(studio)
     shut_down(studio)
     assert "encoded again" in status
