@@ -108,6 +108,7 @@ class FramePreview(Task):
             self.result = self._inputs.stylize_frame(parameters.frame)
         self.composite()  # an earlier run may have overwritten `images` with older parameters
         self.track(self.parameters.frames)
+        self.parameters.selection.fill_directory()  # the survey opens the job's masks
 
     def stage(self, name: str, done: int = 0, total: int = 0) -> None:
         """Gives each stage the whole bar, since a preview stylizes no video after its tracking."""
