@@ -139,6 +139,12 @@ def test_keyboard_focus_is_kept(browser_tab, tmp_path, monkeypatch, expect, subt
         wait_until(lambda: studio.parameters.preset != "balanced", 10)
         expect(tab.locator("#preset [role=listbox]")).to_be_hidden()
         expect(tab.locator("#preset input")).to_be_focused()
+    with subtests.test("preset by mouse"):
+        tab.click("#preset input")
+        tab.click("#preset [role=option][aria-label=draft]", timeout=10_000)
+        wait_until(lambda: studio.parameters.preset == "draft", 10)
+        expect(tab.locator("#preset [role=listbox]")).to_be_hidden()
+        expect(tab.locator("#preset input")).to_be_focused()
     with subtests.test("start"):
         tab.press("#start", "Enter")
         expect(tab.locator("#stop")).to_be_focused()

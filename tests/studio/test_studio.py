@@ -999,6 +999,7 @@ def test_segmentation_shares_the_thread_of_the_previews(studio, monkeypatch):
         threads.add(threading.current_thread())
         raise VidstyleError("no model")
 
+    monkeypatch.setattr("vidstyle.studio.selection.load_model", lambda _: None)
     monkeypatch.setattr("vidstyle.studio.selection.segment", segment)
     with pytest.raises(VidstyleError, match="no model"):
         studio.add_stroke([[0.5, 0.3]])

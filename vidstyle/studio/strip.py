@@ -27,6 +27,7 @@ def strip_html(studio: Studio) -> str:
     for number, shot in enumerate(parameters.shots, 1):
         look = parameters.looks.get(shot)
         mark = "" if not look else "as filmed" if look.get("styles") == [] else "own look"
+        mark = "needs a style" if shot in studio.awaited_styles else mark
         is_finished = finished.issuperset(shot.frames)
         name = ", ".join(filter(None, [f"Shot {number}", mark, "finished" * is_finished]))
         content = (
