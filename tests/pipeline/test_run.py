@@ -194,7 +194,7 @@ def test_another_output_encodes_kept_frames_only_after_they_are_renamed(
     assert is_optimised("b.mp4", end="2f")
     (tmp_path / "a.mp4.vidstyle").rename(tmp_path / "a.mov.vidstyle")
     assert not is_optimised("a.mov", end="2f", strength=0.5)
-    assert not any(tmp_path.glob("*.vidstyle"))
+    assert [path.name for path in tmp_path.glob("*.vidstyle")] == ["a.mov.vidstyle"]
 
 
 @pytest.mark.slow

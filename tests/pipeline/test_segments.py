@@ -69,7 +69,7 @@ def split_output(take, style, tmp_path_factory):
 
 
 def plan(job, workers):
-    scans, chunks, _ = plan_only(job)
+    scans, chunks, *_ = plan_only(job)
     frames_per_worker = scans[-1].frames.stop / workers
     return [*plan_segments(prepare_job(job), chunks.frames, scans, frames_per_worker)]
 

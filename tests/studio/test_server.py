@@ -108,10 +108,13 @@ def test_workspace_flag_moves_frames_and_masks_and_cleans_up(monkeypatch, sam):
     assert os.listdir("a") == ["out.mp4"]
     assert len([*Path("disk").glob("*out.mp4.vidstyle/frames/*.png")]) == 6
     assert len([*Path("disk").glob("*out.mp4.vidstyle/masks")]) == 2
-    monkeypatch.delattr(FrameStore, "save_frame")  # the frames must be reused
-    for output, seed in outputs.items():
-        assert cli.main([*command, "-o", output, "--seed", seed, "-y"]) == 0
-        assert len(read_frames(Path(output))) == 3
+    with monkeypatch.context() as patch:
+        patch.delattr(FrameStore, "save_frame")  # the frames must be reused
+        for output, seed in outputs.items():
+            assert cli.main([*command, "-o", output, "--seed", seed, "-y"]) == 0
+            assert len(read_frames(Path(output))) == 3
+    for output in outputs:
+        assert cli.main([*command, "-o", output, "--style-weight", "0", "--fresh", "-y"]) == 0
     assert os.listdir("disk") == ["other.txt"]
 
 

@@ -160,6 +160,7 @@ def test_missing_style_goes_to_its_shot_when_it_is_added(film, tmp_path):
     styles = film.parameters.styles
     text = "[[shots]]\nat = 0\nstyle = 'art/mine!.png'\n[[shots]]\nat = '9f'\nstyle = 'auvers.jpg'"
     assert "need mine!.png" in load(film, tmp_path, text)
+    assert "Shot 1, needs a style" in list_labels(film)
     upload = tmp_path / "mine.png"
     cv2.imwrite(str(upload), moving(1))
     film.upload_names[upload] = "mine!.png"
