@@ -104,9 +104,10 @@ def build_parser(full_help: bool = False) -> argparse.ArgumentParser:
     add_setting_flags(parser, None if full_help else _SHORT_HELP_FLAGS)
     add_boolean("--fresh", help="discard the frames of an earlier run instead of reusing them")
     add_boolean(
-        "--keep-workspace", help="keep the frames until --fresh, to revise single shots later"
+        "--keep-workspace", help="keep the frames, to revise shots or to --conform a new edit"
     )
-    add_boolean("--conform", help="find the kept shots in a new edit, for the next job to reuse")
+    conform_help = "find the kept shots in a new edit, for the next job to reuse"
+    add_boolean("--conform", help=conform_help if full_help else argparse.SUPPRESS)
     add("--workers", metavar="N", type=int, help="stylize N video segments in parallel")
     add_boolean("-q", "--quiet", help="print only errors, and a warning if faces cannot be found")
     add_boolean(

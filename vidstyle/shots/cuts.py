@@ -215,7 +215,8 @@ def _is_cut(window: _Window, later: int) -> bool:
         return False
     pairs = [pair for pair in ((-2, -1), (later, later + 1)) if window.has(*pair)]
     usual = max((_measure_colors(window, *pair) for pair in pairs), default=0)
-    if may_be_reframed and len(pairs) == 2 and change > _MIN_REFRAMED_RATIO * usual:
+    has_context = window.has(later + 1) and (window.has(-2) or window[-1].last is not None)
+    if may_be_reframed and has_context and change > _MIN_REFRAMED_RATIO * usual:
         return True
     if unmatched < _MIN_UNMATCHED:
         return False

@@ -61,6 +61,7 @@ def describe_edit(
     cuts = {
         str(cut): bisect_left(source.numbers, number)
         for cut in settings.cuts
+        if source.info.kind != "image"  # a photo ignores them
         for number in cut_numbers(source.input_times, settings.override(cuts=(cut,)))
     }
     masks = [*map(Path, settings.mask)]
