@@ -7,12 +7,14 @@ from pathlib import Path
 from unittest.mock import Mock
 
 import av
+import numpy as np
 import pytest
 import torch
 from stylization import stylize, stylize_images
 
 from tests.clips import make_clip, moving
 from tests.pipeline.helpers import fast_toml
+from tests.scenes import procedural_image
 from vidstyle import __version__
 from vidstyle.config.settings import Settings
 from vidstyle.errors import MediaError, OutOfMemoryError, UsageError
@@ -157,6 +159,19 @@ def test_render_size_applies_to_video_frames_only(options, as_video, caplog):
     output = stylize_images(images, ignore_progress, as_video, render_size=32, **options)
     assert output.shape == images.shape
     assert ("stylizing at 32×24" in caplog.text) == as_video
+
+
+def test_warnings_use_node_input_labels(tmp_path, options, caplog):
+    framed = np.pad(procedural_image(240, 300), ((30, 30), (30, 30), (0, 0)), constant_values=255)
+    options["style"] = torch.from_numpy(framed[None] / 255).float()
+    video = make_clip(tmp_path / "video.mp4", 1)
+    stylize(video, "out.mp4", tmp_path, ignore_progress, render_size=32, **options)
+    assert "the style: cropping a plain border" in caplog.messages
+    assert "; render size 64 is sharper" in caplog.text
+    images = torch.from_numpy(moving(0) / 255).float().expand(2, -1, -1, -1)
+    stylize_images(images, ignore_progress, as_video=False, invert=True, **options)
+    assert "ignoring invert mask" in caplog.text
+    assert "--" not in caplog.text
 
 
 @pytest.mark.parametrize("select", ["320,180", "unicorn"])

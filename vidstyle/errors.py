@@ -28,6 +28,10 @@ _CPU_OUT_OF_MEMORY = re.compile(
     r"DefaultCPUAllocator|bad.alloc|Insufficient memory|Cannot allocate memory|failed to map"
 )
 """Matches the error messages of a failed allocation in main memory."""
+_COMMAND_ADVICE = re.compile(
+    r"(?<!\S)--[a-z]|\b(write|use) \.\w|write the input's format|choose another format"
+)
+"""Matches advice that needs a flag or another output format."""
 
 
 class VidstyleError(Exception):
@@ -80,6 +84,19 @@ class BatchError(VidstyleError):
         super().__init__(message)
         self.outputs = outputs or []
         self.failures = failures or {}
+
+
+def drop_command_advice(message: str) -> str:
+    """Returns a message without the advice that needs a flag or another output format.
+
+    The studio and the ComfyUI nodes have neither. Messages read "problem; advice, or advice".
+    """
+    problem, *clauses = message.split("; ")
+    options = (
+        [option for option in clause.split(", or ") if not _COMMAND_ADVICE.search(option)]
+        for clause in clauses
+    )
+    return "; ".join([problem, *filter(None, map(", or ".join, options))])
 
 
 def is_out_of_memory(error: Exception) -> bool:

@@ -5,6 +5,7 @@ IMAGE, (B, H, W, 3), and MASK, (B, H, W), are ComfyUI's tensor types, both float
 """
 
 import hashlib
+import logging
 import re
 import sys
 from collections.abc import Callable, Iterator
@@ -21,7 +22,7 @@ import vidstyle
 from vidstyle.config.recorded import list_recorded
 from vidstyle.config.settings import Settings
 from vidstyle.device import default_torch_state, resolve_device
-from vidstyle.errors import UsageError, VidstyleError, translate_memory_errors
+from vidstyle.errors import UsageError, VidstyleError, drop_command_advice, translate_memory_errors
 from vidstyle.media.user_inputs.arrays import mask_reader, to_pixels
 from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.resize import size_of
@@ -42,6 +43,7 @@ INPUT_LABELS = {
     "--motifs": "motifs",
     "--strength": "strength",
     "--mask": "mask",
+    "--mask-track": "mask",
     "--select": "select",
     "--mask-invert": "invert mask",
     "--device": "device",
@@ -51,6 +53,8 @@ INPUT_LABELS = {
     "--style-weight": "style weight",
 }
 """The label of the node input that controls each setting."""
+_SAVED_BATCH = re.compile(r"(?:\w:)?[/\\].*?-[0-9a-f]{16}[/\\](mask|style)(?:[/\\]\d+\.png)?")
+"""Matches the path of an input that `save_batch` has written, and captures the input's name."""
 
 
 def save_batch(batch: torch.Tensor, root: Path, name: str) -> Path:
@@ -92,18 +96,35 @@ class NodeProgress(vidstyle.ProgressBar):
             self._callback(self._fraction, to_tensor(image))
 
 
+def _reword(message: str) -> str:
+    """Returns a message that names the node's inputs instead of flags and temporary files."""
+    message = _SAVED_BATCH.sub(r"the \1", message)
+    message = re.sub(r"^0+\.png:", "the style:", message)  # warnings omit a style's directory
+    message = message.replace(", or up to --end", "")  # the nodes have no range
+    message = message.partition("; extract the frames with ffmpeg")[0]  # nor mask files
+    message = re.sub(r", or (a pixel )?X,Y.*", ", or connect a mask", message)  # nor points
+    message = re.sub(r"--[a-z-]+", lambda flag: INPUT_LABELS.get(flag[0], flag[0]), message)
+    return drop_command_advice(message)
+
+
+class _RewordingHandler(logging.Handler):
+    """Rewords log records on their way to ComfyUI's handlers, which belong to the root logger."""
+
+    def emit(self, record: logging.LogRecord) -> None:
+        record.msg, record.args = _reword(record.getMessage()), ()
+
+
 @contextmanager
 def _use_input_labels() -> Iterator[None]:
-    """Makes errors name the node's inputs instead of flags and temporary files."""
+    """Rewords the errors and the warnings of a `with` block."""
+    logger, handler = logging.getLogger("vidstyle"), _RewordingHandler()
+    logger.addHandler(handler)
     try:
         yield
     except VidstyleError as error:
-        message = re.sub(r"^--mask: .*[/\\]mask\b", "--mask: the mask", str(error))
-        message = message.replace(", or up to --end", "")  # the nodes have no range
-        message = message.partition("; extract the frames with ffmpeg")[0]  # nor mask files
-        message = re.sub(r", or (a pixel )?X,Y.*", ", or connect a mask", message)  # nor points
-        message = re.sub(r"--[a-z-]+", lambda flag: INPUT_LABELS.get(flag[0], flag[0]), message)
-        raise type(error)(message) from None
+        raise type(error)(_reword(str(error))) from None
+    finally:
+        logger.removeHandler(handler)
 
 
 @_use_input_labels()

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from gradio.utils import get_upload_folder
 
-from vidstyle.errors import UsageError
+from vidstyle.errors import UsageError, drop_command_advice
 from vidstyle.media.decoding.video_decoder import is_audio_only
 from vidstyle.pipeline.job import tracked_masks
 from vidstyle.progress import PEOPLE_LOGGER
@@ -26,10 +26,6 @@ _PAGE_WORDS = {
     "run the same command again": "press Resume",
 }
 """Words of the command's messages → the words of the page."""
-_COMMAND_ADVICE = re.compile(
-    r"(?<!\S)--[a-z]|\b(write|use) \.\w|write the input's format|choose another format"
-)
-"""Matches advice that needs a flag or another output format, neither of which the page has."""
 
 _destination: ContextVar[Warnings | None] = ContextVar("warnings", default=None)
 """Receives the warnings that the current work logs, also from the threads of a `TaskQueue`."""
@@ -71,16 +67,11 @@ def refuse_audio(*paths: str) -> None:
 
 
 def _reword(message: str) -> str:
-    """Returns a message of the form "problem; advice, or advice" in the words of the page."""
+    """Returns a message in the words of the page."""
     message = _shorten_uploads(message)
     for words, replacement in _PAGE_WORDS.items():
         message = message.replace(words, replacement)
-    problem, *clauses = message.split("; ")
-    options = (
-        [option for option in clause.split(", or ") if not _COMMAND_ADVICE.search(option)]
-        for clause in clauses
-    )
-    return "; ".join([problem, *filter(None, map(", or ".join, options))])
+    return drop_command_advice(message)
 
 
 def _shorten_uploads(text: str) -> str:
