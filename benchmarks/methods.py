@@ -1,8 +1,8 @@
-"""Prints the comparison of the methods in docs/consistency.md: `python -m benchmarks.methods`.
+"""Prints the comparison of the methods in docs/performance.md: `python -m benchmarks.methods`.
 
 Each stylizes the same 73 frames of the cockatoo at 256×144, with its own step counts. `ruder` takes
 most of the time. `benchmarks.metrics` defines the figures, which are measured before compression.
-The time is for all frames. The fraction of pixels that steps may change leaves out the first frame.
+The CPU time covers all frames. The fraction of optimised pixels leaves out the first frame.
 No pixel of the cockatoo stays still, so the still change is from 12 frames with a static camera.
 """
 
@@ -71,9 +71,9 @@ def run_method(frames: list[Frame], name: str) -> tuple[list[np.ndarray], float,
         optimize_frame=record_frame,
     )
     with recorders, patch.dict(TERMS, dropped_terms):
-        start = time.perf_counter()
+        start = time.process_time()
         images = list(stylizer.video(frame.rgb for frame in frames))
-        seconds = time.perf_counter() - start
+        seconds = time.process_time() - start
     fraction = np.mean([np.mean(mask) for mask in is_optimized[1:]])
     return images, seconds, fraction
 
@@ -93,7 +93,7 @@ def main() -> None:
     frames = [*open_source(CLIP, SourceSettings()).frames()]
     static_frames = [*open_source(STATIC_CLIP, STATIC_PART).frames()]
     print(
-        "| | time | pixels optimised | error, 1 frame | 10 frames | sharpness | detail left "
+        "| | CPU time | pixels optimised | error, 1 frame | 10 frames | sharpness | detail left "
         "| still change |"
     )
     print("|---" * 8 + "|")

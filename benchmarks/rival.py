@@ -5,9 +5,9 @@
 
 The package runs Magenta's network for any style image (Ghiasi et al. 2017): a small, quantised
 network that works at 384 pixels. Its style vector is computed once per clip. All methods get the
-same decoded frames, and are measured before compression, as `benchmarks.metrics` defines. The times
-include preparing the style, but neither imports nor decoding and encoding. The picture shows the
-middle frame of each clip.
+same decoded frames, and are measured before compression, as `benchmarks.metrics` defines. The CPU
+times include preparing the style, but neither imports nor decoding and encoding. The picture shows
+the middle frame of each clip.
 """
 
 import argparse
@@ -91,7 +91,7 @@ def main() -> None:
     for run in methods.values():  # keeps imports and downloads out of the times
         run([warm_up.rgb], arguments.style, 1)
 
-    print("| clip | method | time | error, 1 frame | 10 frames | sharpness | still change |")
+    print("| clip | method | CPU time | error, 1 frame | 10 frames | sharpness | still change |")
     print("|---" * 7 + "|")
     rows = []
     for clip in arguments.clips:
@@ -99,9 +99,9 @@ def main() -> None:
         frames = [*source.frames()]
         tiles = []
         for name, run in methods.items():
-            start = time.perf_counter()
+            start = time.process_time()
             images = run([frame.rgb for frame in frames], arguments.style, float(source.info.rate))
-            seconds = time.perf_counter() - start
+            seconds = time.process_time() - start
             metrics = measure(frames, images)
             errors = " | ".join(f"{metrics.rms_errors[gap]:.1f}" for gap in GAPS)
             still = f"{metrics.still_change:.1f} on {metrics.still_fraction:.0%} of the pixels"
