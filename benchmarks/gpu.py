@@ -27,6 +27,8 @@ from PIL import Image
 from benchmarks.report import ROOT, SAMPLES, describe_machine
 
 STYLE, OTHER_STYLE = SAMPLES / "style.jpg", SAMPLES / "styles" / "great-wave.jpg"
+CHECK_ENVIRONMENT = {"OMP_NUM_THREADS": "6"}
+"""Limits the threads of checks, which share the machine. With six, chunks are still streamed."""
 JOB = """
 import json, sys, time
 start = time.monotonic()
@@ -103,7 +105,7 @@ class Bench:
         return subprocess.Popen(
             [*pinning, sys.executable, "-P", "-c", JOB, job],
             cwd=self.directory,
-            env=os.environ | {"PYTHONPATH": path},
+            env=os.environ | {"PYTHONPATH": path} | ({} if is_timed else CHECK_ENVIRONMENT),
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
             text=True,

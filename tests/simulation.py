@@ -195,6 +195,7 @@ def record(graph, call):
         outputs = call()
     finally:
         device.recording = None
+    assert not all(operator.is_view for operator, *_ in operations), "torch warns of an empty graph"
 
     def run_again():
         device.counts["replays"] += 1

@@ -14,6 +14,7 @@ import cv2
 import numpy as np
 import pytest
 import torch
+from threadpoolctl import ThreadpoolController
 
 from benchmarks import report
 from tests.clips import make_clip
@@ -361,6 +362,14 @@ def test_job_sets_its_cuda_flags_and_restores_the_callers(request):
     assert during
     assert all(flags == CUDA_FLAGS for flags in during)
     assert read_flags() == before != CUDA_FLAGS
+
+
+def test_job_limits_blas_to_one_thread_and_restores_the_callers_limit():
+    blas = ThreadpoolController().select(user_api="blas")
+    with blas.limit(limits=2):
+        with default_torch_state():
+            assert min(library["num_threads"] for library in blas.info()) == 1
+        assert {library["num_threads"] for library in blas.info()} == {2}
 
 
 def test_inherited_precision_stays_inherited(request):

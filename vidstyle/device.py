@@ -12,6 +12,7 @@ from operator import attrgetter
 from threading import Lock
 
 import torch
+from threadpoolctl import ThreadpoolController
 
 from vidstyle.errors import UsageError
 
@@ -129,7 +130,7 @@ def default_torch_state() -> Iterator[None]:
     with torch.inference_mode(False), ExitStack() as stack:  # also enables gradients
         for device_type in ("cpu", "cuda", "mps"):
             stack.enter_context(torch.autocast(device_type, enabled=False))
-        stack.enter_context(_set_cuda_flags())
+        stack.enter_context(_set_shared_flags())
         if torch.cuda.is_initialized():  # type: ignore[no-untyped-call, unused-ignore]
             stack.enter_context(_use_default_stream())
         default = torch.empty(0)
@@ -142,10 +143,13 @@ def default_torch_state() -> Iterator[None]:
 
 
 @contextmanager
-def _set_cuda_flags() -> Iterator[None]:
-    """Sets `CUDA_FLAGS`, which all threads share, until the last job of any thread has ended."""
+def _set_shared_flags() -> Iterator[None]:
+    """Sets `CUDA_FLAGS` and the threads of BLAS, until the last job of any thread has ended."""
     user = object()
     with _flag_lock:
+        if not _flag_users:
+            # NumPy's matrices are small here, and OpenBLAS spins on all cores after each call.
+            _flag_restorers.enter_context(_find_blas().limit(limits=1))
         for path, value in () if _flag_users else CUDA_FLAGS.items():
             owner, _, name = path.rpartition(".")
             backend = attrgetter(owner)(torch.backends)
@@ -159,6 +163,12 @@ def _set_cuda_flags() -> Iterator[None]:
             _flag_users.remove(user)
             if not _flag_users:
                 _flag_restorers.close()
+
+
+@cache
+def _find_blas() -> ThreadpoolController:
+    """Returns the BLAS libraries that are loaded, such as NumPy's."""
+    return ThreadpoolController().select(user_api="blas")
 
 
 def _restore_flag(backend: object, name: str, value: object) -> None:

@@ -50,7 +50,12 @@ class _Graph:
         self._constants: list[object] = []  # a graph does not keep its operands alive
         _describe(arguments, self._inputs)
         self.device = self._inputs[0].device
-        self._outputs = self._record(lambda: _run(function, arguments, self._constants))
+
+        def call() -> Any:
+            self._inputs[0].new_zeros(1)  # torch warns of a graph without any kernel
+            return _run(function, arguments, self._constants)
+
+        self._outputs = self._record(call)
         tensors = [*self._inputs]
         _describe(self._outputs, tensors)
         self.byte_count = sum(tensor.nbytes for tensor in tensors)
