@@ -37,6 +37,9 @@ POSITIONS = [
     "geo:47.61,-122.33",
     "lat=476062095 lon=-1223320708",
     "GPSLatitude=47.61",
+    "Home 48.858370, 2.294481",
+    "https://maps.example/?q=48.858370,2.294481",
+    "48.858370, 2.294481, 35m",
 ]
 READINGS = [
     "HOME(1.2345,54.3210) 2026.01.02 10:00:00",
@@ -113,6 +116,7 @@ def test_tags_are_copied_by_a_list(tmp_path, target):
 def test_title_is_no_serial_number():
     titles = ["Serial 2024", "The Serial (1980), part 2", "Serial S01E02", "SN 1987A"]
     numbers = ["Serial 20245", "Serial no 2024", "S/N 2024", "SN: 2024", "54.3210, -1.2345"]
+    numbers += ["Serial: C3K9X2041", "SN 1234AB"]
     assert [text for text in titles + numbers if filter_tags({"title": text})] == titles
 
 
@@ -269,6 +273,11 @@ def test_free_text_of_a_photo_stays_behind(tmp_path, suffix, caplog):
     [
         (["Anna Smith 1950-2020"], False),
         (["24.12.2019", "Call 0800 123 4567"], False),
+        (["1914-1918", "1939-1945", "Then came peace", "1950-1953"], False),
+        (["Lap 1 1:23.456"] * 3, False),
+        (["12.07.1998 14:03"] * 3, False),
+        (["12.07.1998 14:03 54 19 15 1 14 04"] * 3, True),
+        (["48:51:30.1 2:17:40.2"] * 3, True),
         (["54.321 1.234 12 m"], True),
         (["Breite 48.85837 Länge 2.29448", "REC"] * 2, True),
     ],

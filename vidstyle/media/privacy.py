@@ -53,6 +53,7 @@ _POSITION = re.compile(
     |\d[.,]\d\d(\d*\s*[°º˚\ufffd]\W*|\d{2,}\s*[°º˚\ufffd]\D{0,20})
         \d+[.,]\d{2,}\s*[°º˚\ufffd]  # 54.32°, 1.23°
     |[+-]\d\d(\d\d){0,2}(\.\d+[+-]\d{3}|[+-]\d{3,7}/(?!\d))  # ISO 6709: +54.32+001.23/
+    |(?<![\d.:])\d{1,3}\.\d{4,}+[\s,;/−+-]{1,4}\d{1,3}\.\d{4}  # as maps copy it: 54.3210, -1.2345
     |^\W*\d{1,3}[.,]\d{3,}(?<![.,]\d00)\W+\d{1,3}[.,]\d{3,}\W*$  # nothing but two precise numbers
     """,
     re.VERBOSE,
@@ -61,10 +62,14 @@ _POSITION = re.compile(
 of another encoding than UTF-8."""
 _SERIAL_NUMBER = re.compile(
     r"""(serial[ _]?(number|no)|\bs/n|\bsn:)\W{0,3}[a-z]*\d\w{3}
-    |\b(serial|sn)\W{0,3}[a-z]*\d{5}""",
+    |\b(serial|sn)\W{0,3}(?!s\d+e\d+\b)[a-z]*(\d{5}|\d\w{5})""",
     re.IGNORECASE | re.VERBOSE,
 )
 """Pattern of a labelled serial number in a text."""
+_DATE = re.compile(r"\b((1[5-9]|20)\d\d([-–]\d{4}|-\d\d-\d\d)|\d\d?[./]\d\d?[./](19|20)\d\d)\b")
+"""Pattern of a date, or of a range of years."""
+_TIME = re.compile(r"\b\d\d?(:[0-5]\d){1,2}([.,]\d+)?\b")
+"""Pattern of a time of day, or of a duration."""
 _MAX_SPEECH_DIGIT_FRACTION = 1 / 3
 """Largest fraction of digits among the letters and digits of a typical cue of speech."""
 _MAX_CAPTION_CUES = 2
@@ -85,12 +90,17 @@ def is_telemetry(cues: list[str]) -> bool:
 
 
 def _is_reading(text: str, is_log: bool) -> bool:
+    if has_position(text):
+        return True
+    for pattern in _DATE, _TIME:
+        if len(pattern.findall(text)) == 1:  # a pair may be a latitude and a longitude
+            text = pattern.sub("", text)
     digits = sum(map(str.isdecimal, text))
     is_numeric = digits > _MAX_SPEECH_DIGIT_FRACTION * sum(map(str.isalnum, text))
     has_fraction = re.search(r"(?<![\d.])\d{1,3}[.,]\d{3}", text) is not None  # unlike a date
     is_numeric &= digits >= _MIN_POSITION_DIGITS and (is_log or has_fraction)
     has_precise_pair = len(re.findall(r"\d[.,]\d{4}", text)) > 1  # long labels dilute the digits
-    return is_numeric or has_precise_pair or has_position(text)
+    return is_numeric or has_precise_pair
 
 
 def name_private_tags(tags: Mapping[str, object]) -> Iterator[str]:
