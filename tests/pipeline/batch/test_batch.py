@@ -386,7 +386,7 @@ BYPRODUCTS = """$RECYCLE.BIN/S-1-5/a.mp4 RECYCLER/S-1-5-21/a.mp4 #recycle/a.mp4 
 LRV_20240101_120000_11_001.insv M4ROOT/SUB/C0001S03.MP4 M4ROOT/THMBNL/C0001T01.JPG
 Proxy/a.mov a_Proxy.mp4 CONTENTS/PROXY/0001AB.MP4 CONTENTS/ICON/0001AB.BMP"""
 LOOKALIKES = """a.mp4 recycle/a.mp4 Recycler/a.mp4 Trash/a.mp4 thumbnails/a.mp4 sub/a.mp4
-Proxy/b.mp4 c_proxy.mp4 lrv_test.mp4 C0001S03.mp4 CONTENTS/VIDEO/0001AB.mp4"""
+Proxy/b.mp4 c_proxy.mp4 lrv_test.mp4 C0001S03.mp4 sub/ep1s01.mp4 CONTENTS/VIDEO/0001AB.mp4"""
 
 
 def test_byproducts_are_left_out_and_named(tmp_path, caplog):

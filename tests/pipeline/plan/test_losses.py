@@ -39,6 +39,12 @@ def test_kept_workspace_outlasts_other_jobs(film, keywords):
     assert not film.run().frames
 
 
+def test_kept_workspace_of_a_range_holds_only_its_latest_version(film):
+    for seed in range(3):
+        film.run(end="2f", seed=seed)
+    assert len([*film.workspace.glob("frames/*.png")]) == 2
+
+
 def test_fresh_job_no_longer_keeps_the_workspace(film):
     film.run()
     assert len(film.run(fresh=True, keep_workspace=False).frames) == 6

@@ -59,7 +59,7 @@ _BYPRODUCT = re.compile(
         | network\ trash\ folder | lost\+found  # macOS and Linux, whose other bins are hidden
         | [#@]recycle | [#@~](recently-)?snapshot | @eadir | @__thumb | @transcode  # NAS
         | [^/]+\.(lrv|lrf|thm) | (pro_)?lrv_\d{8}_[\d_]+\.(insv|mp4)  # GoPro, DJI, Insta360
-        | thmbnl | sub/[^/]*\ds\d\d\.(mp4|mxf)  # Sony
+        | thmbnl | sub/[^/]*\d{4}s\d\d\.(mp4|mxf)  # Sony
         | contents/icon/\w{6}\.bmp  # Panasonic
         | [^/]+\.vidstyle
     )$""",

@@ -57,7 +57,8 @@ def plan_job(job: PreparedJob, workspace: Workspace, keep_frames: bool, progress
     layout.is_kept = keep_frames = keep_frames or earlier.is_kept
     if (job.settings.start or job.settings.end) and workspace.list_work():
         has_other_frames = layout.list_frame_digests() != earlier.list_frame_digests()
-        layout.is_trial = keep_frames or earlier.is_trial or has_other_frames
+        is_revision = layout.scan_keys[0] in earlier.scan_keys  # of the same input and range
+        layout.is_trial = earlier.is_trial or has_other_frames or (keep_frames and not is_revision)
     directory, is_single = workspace.chunk_directory, output_kind(job.output) == "image"
     layout.chunks = divide_into_chunks(layout, directory, is_single)
     layout.converted = earlier.converted - layout.list_names()
