@@ -5,6 +5,11 @@ from the changes before and after. The second condition rejects fast action, tho
 start and end of such action. Unrelated photos need not stand out.
 
 A shot also ends where a stable letterbox comes or goes. No other module searches for letterboxes.
+
+Known limits:
+
+- Jump cuts with the same framing, and cuts into nearly flat frames, are often missed.
+- A sudden change of focus, or a dissolve through flat grey, can count as a cut.
 """
 
 from collections.abc import Iterable, Iterator
@@ -41,7 +46,7 @@ _MIN_UNMATCHED = 0.5
 """Smallest unmatched fraction across a cut. Bars, banners and subtitles match in both shots."""
 _MIN_RISE = 0.46
 """Rise of the unmatched fraction over the mean of the two neighbouring pairs that marks a cut."""
-_UNKNOWN_UNMATCHED = 0.4
+_UNKNOWN_UNMATCHED = 0.45
 """The unmatched fraction that stands in for a pair beyond the first or the last frame."""
 _UNRELATED_UNMATCHED = 0.955
 """Unmatched fraction above which two frames share nothing, so that their colours decide."""
