@@ -48,7 +48,6 @@ docs/presets
 docs/colors
 docs/videos
 docs/revising
-docs/transitions
 docs/masks
 docs/keyframes
 docs/batches
@@ -56,7 +55,6 @@ docs/delivery
 docs/studio
 docs/servers
 docs/api
-docs/building-blocks
 integrations/comfyui/README
 ```
 ```{toctree}
@@ -64,17 +62,13 @@ integrations/comfyui/README
 :caption: Reference
 docs/options
 docs/files
-docs/workspace
-docs/limits
 docs/reference
 docs/stability
 docs/how-it-works
 docs/experiments
 docs/people
 docs/performance
-docs/consistency
 docs/limitations
-docs/alternatives
 ```
 ```{toctree}
 :hidden:

@@ -88,8 +88,9 @@ def test_unknown_model_and_layer_are_rejected(network):
 
 @pytest.mark.slow
 def test_documented_loop_moves_the_strokes_with_the_scene(tmp_path, monkeypatch):
-    page = Path(__file__).parent.parent / "docs" / "building-blocks.md"
-    (code,) = re.findall(r"```python\n(.*?)```", page.read_text(encoding="utf-8"), re.DOTALL)
+    page = Path(__file__).parent.parent / "docs" / "api.md"
+    section = page.read_text(encoding="utf-8").partition("## Building blocks")[2]
+    (code,) = re.findall(r"```python\n(.*?)```", section, re.DOTALL)
     monkeypatch.chdir(tmp_path)
     Path("frames").mkdir()
     scene = procedural_image(32, 34)

@@ -36,7 +36,7 @@ PAGES = [page.relative_to(ROOT) for page in sorted([*ROOT.glob("*.md"), *ROOT.gl
 PAGES_WITH_SMALL_JOBS = [
     page.as_posix()
     for page in PAGES
-    if page.stem not in ("consistency", "experiments", "gallery")
+    if page.stem not in ("experiments", "gallery", "performance")
     and re.search(r"\nvidstyle \S+[./]\w* ", (ROOT / page).read_text(encoding="utf-8"))
 ]
 
@@ -235,6 +235,7 @@ def test_python_examples_run(page, outputs, tmp_path, monkeypatch):
     write_rgb(Path("photo.jpg"), moving(0, 32, 24))
     write_rgb(Path("style.jpg"), moving(1))
     text = (ROOT / page).read_text(encoding="utf-8")
+    text = text.partition("## Building blocks")[0]  # test_building_blocks.py runs that loop
     exec("".join(re.findall(r"```python\n(.*?)```", text, re.DOTALL)), {})
     for name in outputs:
         assert read_stack(Path(name)).std() > 0, name
@@ -246,11 +247,20 @@ def test_options_page_is_up_to_date():
     assert (ROOT / "docs" / "options.md").read_text(encoding="utf-8") == generated
 
 
-def test_links_point_to_existing_files():
+def list_anchors(page):
+    headings = re.findall(r"^#+ (.*)", page.read_text(encoding="utf-8"), re.MULTILINE)
+    return [re.sub(r"[^\w -]", "", heading).lower().replace(" ", "-") for heading in headings]
+
+
+def test_links_point_to_existing_files_and_headings():
     directories = "", "benchmarks/", "docs/", "integrations/*/", "sample_media/"
-    for page in (page for name in directories for page in ROOT.glob(f"{name}[!.]*.md")):
-        for target in re.findall(r"\]\((?!http)([^)#]+)", page.read_text(encoding="utf-8")):
-            assert (page.parent / target).exists(), f"{page.name}: {target}"
+    pages = [page for name in directories for page in ROOT.glob(f"{name}[!.]*.md")]
+    for page in [*pages, ROOT / "docs" / "quickstart.ipynb"]:
+        text = page.read_text(encoding="utf-8")
+        for name, anchor in re.findall(r"\]\((?!http)([^)#]*)#?([^)]*)\)", text):
+            target = page.parent / name if name else page
+            assert target.exists(), f"{page.name}: {name}"
+            assert not anchor or anchor in list_anchors(target), f"{page.name}: {name}#{anchor}"
 
 
 def test_pages_are_short_and_listed_in_the_readme():

@@ -1,4 +1,4 @@
-"""The limits on inputs and settings. `docs/limits.md` has the same numbers in one table."""
+"""The limits on inputs and settings. `docs/files.md` has the same numbers in one table."""
 
 MAX_PIXELS = 256_000_000
 """Largest area of a frame, a photo, a mask or a painting. Phones take photos of 200 megapixels."""

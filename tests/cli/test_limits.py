@@ -15,7 +15,7 @@ from tests.clips import make_clip
 from vidstyle import cli
 from vidstyle.media.images.files import read_image_size, read_style_size
 
-TABLE = (Path(__file__).parents[2] / "docs" / "limits.md").read_text("utf-8").replace(",", "")
+TABLE = (Path(__file__).parents[2] / "docs" / "files.md").read_text("utf-8").replace(",", "")
 
 
 def declare_png(name, width, height):

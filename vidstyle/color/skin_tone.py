@@ -62,7 +62,7 @@ class SkinLimits:
     def apply(self, mapped: Tensor, original: Tensor, people: People[Tensor]) -> Tensor:
         """Returns `mapped` with skin and hair near their own colours, given masks of the same size.
 
-        Black hair has no hue to keep. Such hair takes the style's hue, and keeps only its tone.
+        Black hair has no hue to keep. Such hair stays dark, but takes the style's hue.
         """
         limited = self._limit_colors(mapped, original)
         if not is_blank(people.hair):

@@ -3,6 +3,11 @@
 Colour transfer makes the result independent of the exposure and colour cast of the input. The
 mapping is fitted to the shot's reference frame, a frame that stands for the colours of the shot.
 Luminance here means the mean of R, G and B, in [0, 1].
+
+Known limits:
+
+- If something large stays in front of the camera, the colours of the rest slowly shift.
+- In a bright style, black clothes can be lighter than dark skin.
 """
 
 import math

@@ -5,6 +5,14 @@ such a flat region do show motion, and would make every error of the flow visibl
 
 Frames are (h, w, 3) in [0, 255], and flows are (h, w, 2) in pixels, at the working resolution. Both
 sides are at least 16 pixels long.
+
+Known limits:
+
+- In a pan, a sky's strokes stand still if a side of the frame is plain, blurred or covered, under
+  strong parallax, or behind a wide subject that the camera follows.
+- Flat regions slide in a split screen, creep above a road, and follow a river or a train that
+  covers both sides of a static view.
+- A plain shirt, border or banner can move like a sky. A wall can wobble right beside a subject.
 """
 
 from collections.abc import Sequence

@@ -8,6 +8,15 @@ few numbers, and `estimate_illumination_gain` turns the numbers of the whole sho
 The illumination gain is followed from frame to frame on the same surfaces, so a dark object is no
 dimming. An *episode* is a run of frames away from full light. An episode is judged as a whole, and
 counts only if it is deep, so ordinary footage has a gain of exactly 1.
+
+Known limits:
+
+- A mild or partial change fades away as the colours adapt. A deep change can be off by a third in
+  fast footage, or if the scene itself darkens. A lamp that stays lit can dim as much.
+- A shot that is dim for three quarters of its length stays dim there, but one that is dim
+  throughout is shown bright. A trial of a range can therefore differ from the whole job.
+- After a second of white light, or a quarter of the shot, coloured light keeps its own colour.
+- Fireworks light their smoke as a pale wash. A gap in rolling credits can count as a fade.
 """
 
 from collections.abc import Iterable, Iterator

@@ -3,6 +3,11 @@
 The active area is the part of a frame between the bars. A line is a row or a column. Bars are flat,
 and end in a sharp edge. A fade dims all lines alike, and so gives dark scenery no such edge. Beside
 a bright image, bars may also have several black levels, or a soft edge.
+
+Known limits:
+
+- Beside a dark scene, bars can be missed, above all if they are soft or heavily compressed.
+- In a fade, dark bands at the top and bottom of a graphic can count as bars, and start a shot.
 """
 
 import math

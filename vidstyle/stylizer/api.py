@@ -185,7 +185,8 @@ class Stylizer:
         lazily, and do not wait on disk. At 15 frames per second or more, the first result comes
         after at most four seconds of input. Paintings or a longer interval delay it. With
         paintings, a list, array or tensor is still read shot by shot. So is any source with
-        the setting `shots`.
+        the setting `shots`. In any other source, a shot of 128 frames or more gets no outlines if a
+        painting follows, and a shot without a style can take one from another shot's painting.
 
         Args:
             frames: images of one size and bit depth, such as a tensor (T, C, H, W).

@@ -1,4 +1,12 @@
-"""Masks the captions of a frame, which are kept as filmed, and follows them through a shot."""
+"""Masks the captions of a frame, which are kept as filmed, and follows them through a shot.
+
+Known limits:
+
+- Only opaque white, yellow or black text counts, with its highlighted words. Titles do not.
+- Lines over a busy pattern, lone short words, and words of under eight frames can be missed.
+- Letters without an outline drop out against a background that is as light.
+- A sign counts as a caption, and thin, bright details between letters can be copied too.
+"""
 
 from collections.abc import Sequence
 from typing import NamedTuple

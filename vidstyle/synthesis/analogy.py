@@ -6,6 +6,12 @@ Analogies"; Jamriška et al. 2019, "Stylizing Video by Example").
 
 The search runs at the working resolution, (h, w), on a grid of nodes. The paint is copied at the
 render size, (H, W).
+
+Known limits:
+
+- Textured paint gets softer or grainier on a fast or growing subject.
+- In a pan, copied paint can meet the optimiser's strokes at a visible edge.
+- Brushwork hides thin things with under about 60 grey levels of contrast, but glints show through.
 """
 
 from concurrent.futures import ThreadPoolExecutor

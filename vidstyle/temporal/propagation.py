@@ -32,7 +32,13 @@ illumination gain, black frames and repeated frames beforehand, and puts them ba
 step counts and loss weights are in `nst.schedule`, and the method without keyframes is in
 `temporal.ruder`.
 
-Each pixel has one flow vector, so in a dissolve or a reflection the strokes follow one layer only.
+Known limits:
+
+- Each pixel has one flow vector, so in a dissolve or a reflection the strokes follow one layer.
+- Between keyframes, moving texture such as cloth looks more filmed, fast limbs can leave faint
+  ripples, and a small face can lose contrast.
+- With `--keyframe-interval 1`, faces and moving subjects are softer than in a still image.
+- A black background keeps its strokes after a subject or a title has left it.
 """
 
 from collections.abc import Iterator, Sequence

@@ -1,4 +1,10 @@
-"""Writes animated GIF, WebP and PNG files frame by frame, with FFmpeg and Pillow."""
+"""Writes animated GIF, WebP and PNG files frame by frame, with FFmpeg and Pillow.
+
+Known limits:
+
+- In a WebP, a fade to black can end at grey level 5, and a saturated object can leave a faint
+  outline for up to four frames.
+"""
 
 import math
 from collections.abc import Callable, Iterable, Iterator, Sequence
