@@ -50,14 +50,15 @@ GOLDEN_CASES = {
     "large-video_linocut": ("face.jpg", "linocut.jpg", 2, LARGE),
 }
 """Name of a golden file → its photo, style, number of frames and settings."""
-MAX_CPU_DIFFERENCE = 3.0
+MAX_DIFFERENCE = 3.0
 """Mean, in 8-bit grey levels. Rounding moves strokes: other instruction sets give up to 2.9, but
 `--content-weight 1.5` gives 3.3 to 4.4."""
-MAX_GPU_DIFFERENCE = 6.0
-"""A guess, since GPUs round more. With a single optimiser step, the cases are off by 6.2 to 14."""
+MAX_GPU_PATCH_DIFFERENCE = 13.0
+"""The limit on a GPU for cases with patches, where other rounding selects other patches. An H200
+gives up to 9.7, and a GPU's kernels on a CPU up to 11.1. Without patches, an H200 gives 0.9."""
 MAX_REAL_JOB_DIFFERENCE = 9.0
 """Mean, in 8-bit grey levels, with the precision of a real job. bfloat16 gives up to 6.5 on a
-healthy CPU, and TF32 keeps three more bits."""
+healthy CPU, and TF32 adds up to 0.2 on an H200."""
 
 
 @contextmanager
@@ -104,17 +105,24 @@ def golden_difference(name: str, result: np.ndarray) -> float:
     return float(difference.reshape(frames, -1).mean(axis=1).max())
 
 
+def choose_tolerance(name: str, device: str) -> float:
+    """Returns the largest `golden_difference` of a healthy device in float32."""
+    has_patches = GOLDEN_CASES[name][3].get("patches", True)
+    return MAX_GPU_PATCH_DIFFERENCE if has_patches and device != "cpu" else MAX_DIFFERENCE
+
+
 def check_golden_case(name: str, device: str, settings: Settings) -> bool:
     """Prints how far a case is off in float32 and in a real job. Returns whether both pass."""
     exact = stylize_golden_case(name, device, settings.model)
     real = stylize_golden_case(name, device, settings.model, settings.bfloat16, tf32=True)
     exact_error, real_error = golden_difference(name, exact), golden_difference(name, real)
-    tolerance = MAX_CPU_DIFFERENCE if device == "cpu" else MAX_GPU_DIFFERENCE
-    passes = exact_error < tolerance and real_error < MAX_REAL_JOB_DIFFERENCE
+    tolerance = choose_tolerance(name, device)
+    real_tolerance = max(tolerance, MAX_REAL_JOB_DIFFERENCE)
+    passes = exact_error < tolerance and real_error < real_tolerance
     print(
         f"- {name}: {'ok' if passes else 'FAILED'}, "
         f"off by {exact_error:.1f} of {tolerance:g} grey levels in float32, "
-        f"and by {real_error:.1f} of {MAX_REAL_JOB_DIFFERENCE:g} with a real job's precision"
+        f"and by {real_error:.1f} of {real_tolerance:g} with a real job's precision"
     )
     return passes
 

@@ -4,6 +4,7 @@ The CPU's results to compare with come from torch's kernels too. `tests/ops/test
 compares those with OpenCV's.
 """
 
+import sys
 import threading
 from fractions import Fraction
 from functools import cache
@@ -349,6 +350,15 @@ def test_keyframes_run_ahead_except_on_mps(backend, runs_ahead, monkeypatch):
     assert supports_threads(torch.device(backend)) == runs_ahead
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("name", report.GOLDEN_CASES)
+def test_kernels_of_a_gpu_pass_its_check(name, monkeypatch):
+    monkeypatch.setattr("vidstyle.ops.dispatch.uses_cpu_kernels", lambda _: False)
+    monkeypatch.setattr(weights, "_load_file", load_for_torch_kernels)
+    result = report.stylize_golden_case(name, "cpu")
+    assert report.golden_difference(name, result) < report.choose_tolerance(name, "cuda")
+
+
 def read_flags():
     return {path: attrgetter(path)(torch.backends) for path in CUDA_FLAGS}
 
@@ -364,11 +374,12 @@ def test_job_sets_its_cuda_flags_and_restores_the_callers(request):
     assert read_flags() == before != CUDA_FLAGS
 
 
+@pytest.mark.skipif(sys.platform == "darwin", reason="NumPy has no OpenBLAS there")
 def test_job_limits_blas_to_one_thread_and_restores_the_callers_limit():
     blas = ThreadpoolController().select(user_api="blas")
     with blas.limit(limits=2):
         with default_torch_state():
-            assert min(library["num_threads"] for library in blas.info()) == 1
+            assert {library["num_threads"] for library in blas.info()} == {1}
         assert {library["num_threads"] for library in blas.info()} == {2}
 
 

@@ -30,7 +30,7 @@ def test_result_matches_golden_file(name):
     result = report.stylize_golden_case(name, "cpu")
     if os.environ.get("UPDATE_GOLDEN"):
         Image.fromarray(result).save(report.GOLDEN_DIRECTORY / f"{name}.png")
-    assert report.golden_difference(name, result) < report.MAX_CPU_DIFFERENCE
+    assert report.golden_difference(name, result) < report.MAX_DIFFERENCE
 
 
 @pytest.mark.slow
@@ -46,8 +46,8 @@ def test_golden_video_needs_the_steps_after_its_first_frame(monkeypatch):
     name = "video_starry-night"
     result = report.stylize_golden_case(name, "cpu")
     first = report.read_image(report.GOLDEN_DIRECTORY / f"{name}.png")[:64]
-    assert abs(result[:64] - first.astype(int)).mean() < report.MAX_CPU_DIFFERENCE
-    assert report.golden_difference(name, result) > report.MAX_GPU_DIFFERENCE
+    assert abs(result[:64] - first.astype(int)).mean() < report.MAX_DIFFERENCE
+    assert report.golden_difference(name, result) > 2 * report.MAX_DIFFERENCE
 
 
 @pytest.mark.slow
@@ -62,7 +62,7 @@ def test_large_golden_video_needs_the_half_network_and_reaches_the_quarter(monke
     name = "large-video_linocut"
     result = report.stylize_golden_case(name, "cpu")
     assert widths == {"full", "half", "quarter"}
-    assert report.golden_difference(name, result) > report.MAX_GPU_DIFFERENCE
+    assert report.golden_difference(name, result) > 2 * report.MAX_DIFFERENCE
 
 
 @default_torch_state()
@@ -88,7 +88,7 @@ def test_gpu_check_compares_without_tf32(monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("float32_error", "tf32_error", "passes"), [(5, 8, True), (1, 10, False), (7, 1, False)]
+    ("float32_error", "tf32_error", "passes"), [(10, 12, True), (1, 14, False), (14, 1, False)]
 )
 def test_gpu_check_also_compares_with_tf32(float32_error, tf32_error, passes, monkeypatch, capsys):
     golden = report.read_image(report.GOLDEN_DIRECTORY / "photo_starry-night.png").astype(int)

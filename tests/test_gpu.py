@@ -20,7 +20,7 @@ pytestmark = [pytest.mark.gpu, pytest.mark.skipif(DEVICE == "cpu", reason="needs
 @pytest.mark.parametrize("name", report.GOLDEN_CASES)
 def test_result_is_close_to_golden_file(name):
     result = report.stylize_golden_case(name, DEVICE)
-    assert report.golden_difference(name, result) < report.MAX_GPU_DIFFERENCE
+    assert report.golden_difference(name, result) < report.choose_tolerance(name, DEVICE)
 
 
 @pytest.mark.parametrize("statistic", [gram, STYLE_LOSSES["gram"].statistic])
@@ -37,11 +37,12 @@ def test_large_gram_matrix_matches_cpu_result(statistic):
 def test_photo_at_the_working_size_is_close_to_cpu_result():
     photo, style = report.SAMPLES / "photo.jpg", report.SAMPLES / "style.jpg"
     keywords = {"size": 384, "style_loss": "gram", "iterations": 6, "bfloat16": False}
+    keywords["patches"] = False  # they differ between devices nearly as much as between seeds
     result, expected = (
         np.asarray(Stylizer(style, device=device, **keywords)(photo), float)
         for device in (DEVICE, "cpu")
     )
-    assert np.abs(result - expected).mean() < report.MAX_GPU_DIFFERENCE
+    assert np.abs(result - expected).mean() < 6  # a GPU's kernels on a CPU give 4.5
 
 
 def test_half_tensor_is_stylized_under_autocast():

@@ -165,9 +165,11 @@ def _set_shared_flags() -> Iterator[None]:
                 _flag_restorers.close()
 
 
-@cache
+@cache  # the search takes milliseconds, and a stream enters the state for each frame
 def _find_blas() -> ThreadpoolController:
-    """Returns the BLAS libraries that are loaded, such as NumPy's."""
+    """Returns the BLAS libraries of NumPy and OpenCV."""
+    import cv2  # noqa: F401  # only loaded libraries are found
+
     return ThreadpoolController().select(user_api="blas")
 
 
