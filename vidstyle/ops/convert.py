@@ -20,7 +20,7 @@ def to_tensor(array: AnyArray, device: torch.device | str = "cpu") -> torch.Tens
     channels_first = np.ascontiguousarray(np.atleast_3d(array).transpose(2, 0, 1))
     if array.dtype.kind == "u":
         channels_first = to_float(channels_first)
-    return move(torch.from_numpy(channels_first)[None], device)
+    return torch.from_numpy(channels_first)[None].to(device)
 
 
 def to_array(image: torch.Tensor, dtype: npt.DTypeLike = np.uint8) -> AnyArray:
@@ -50,16 +50,7 @@ def map_tensors(function: Callable[[torch.Tensor], Any], value: Any) -> Any:
 
 def move[ValueT](value: ValueT, device: torch.device | str) -> ValueT:
     """Returns a value with all tensors in its tuples, lists and dicts on a device."""
-    device = torch.device(device)
-
-    def move_tensor(tensor: torch.Tensor) -> torch.Tensor:
-        if not (tensor.is_cpu and device.type == "cuda"):
-            return tensor.to(device)
-        # A plain upload would wait until the GPU has finished the work of all threads.
-        pinned = torch.empty_like(tensor, pin_memory=True).copy_(tensor)
-        return pinned.to(device, non_blocking=True)
-
-    return map_tensors(move_tensor, value)
+    return map_tensors(lambda tensor: tensor.to(device), value)
 
 
 class Movable:

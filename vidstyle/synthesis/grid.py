@@ -6,7 +6,6 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from vidstyle.ops.convert import move
 from vidstyle.ops.filters import box_filter, grow_mask
 from vidstyle.ops.replay import cache_constant
 from vidstyle.ops.resize import resize, shrink, size_of
@@ -130,13 +129,13 @@ class PatchGrid:
 def draw_uniform(count: int, image: Tensor, generator: torch.Generator) -> Tensor:
     """Returns random numbers in [0, 1), (N,), for up to `count` poses, on an image's device."""
     count = min(count, image[0, 0].numel() // 4)  # adjacent patches are nearly equal
-    return move(torch.rand(count, dtype=torch.float64, generator=generator).float(), image.device)
+    return torch.rand(count, dtype=torch.float64, generator=generator).float().to(image.device)
 
 
 def draw_jitter(stride: int, image: Tensor, generator: torch.Generator) -> Tensor:
     """Returns a random offset, (N, 2) in pixels, for each cell of an image's `PatchGrid`."""
     rows, columns = (len(range(0, side + stride, stride)) for side in size_of(image))
-    return move(torch.randint(stride, (rows * columns, 2), generator=generator), image.device)
+    return torch.randint(stride, (rows * columns, 2), generator=generator).to(image.device)
 
 
 @cache_constant
@@ -178,4 +177,4 @@ def find_principal_axes(patches: Tensor, count: int) -> Tensor:
     """Returns the leading principal axes of patches, (N, D), as (D, count) float32."""
     centered = patches - patches.mean(dim=0)
     _, axes = np.linalg.eigh((centered.T @ centered).cpu().double().numpy())
-    return move(torch.from_numpy(axes[:, -count:]).float(), patches.device)
+    return torch.from_numpy(axes[:, -count:]).float().to(patches.device)
