@@ -44,9 +44,9 @@ from vidstyle.types import Frame, Shot
 
 _MIN_UNMATCHED = 0.5
 """Smallest unmatched fraction across a cut. Bars, banners and subtitles match in both shots."""
-_MIN_RISE = 0.46
+_MIN_RISE = 0.48
 """Rise of the unmatched fraction over the mean of the two neighbouring pairs that marks a cut."""
-_UNKNOWN_UNMATCHED = 0.45
+_UNKNOWN_UNMATCHED = 0.4
 """The unmatched fraction that stands in for a pair beyond the first or the last frame."""
 _UNRELATED_UNMATCHED = 0.955
 """Unmatched fraction above which two frames share nothing, so that their colours decide."""
