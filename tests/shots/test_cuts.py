@@ -263,3 +263,20 @@ def test_shot_that_begins_with_a_long_subtitle_keeps_its_letterbox(footage, gap_
         image[120 + gap_px : 130, 16:-16:3] = 255
     (shot,) = ([*shot.frames] for shot in split_shots(to_frames(video)))
     assert all(frame.active_area[0] == slice(24, 120) for frame in shot)
+
+
+@pytest.mark.parametrize(
+    ("before", "across", "after", "expected"),
+    [(0.39, 0.79, 0.26, []), (0.47, 0.99, 0.53, [6])],
+    ids=["a club's lamps change", "a film dips to white"],
+)
+def test_change_must_stand_out_from_its_neighbours(before, across, after, expected, monkeypatch):
+    """The unmatched fractions are those of real footage on either side of the threshold."""
+
+    def measure(window, earlier, later):
+        first, second = (window[0].frames[0].index + position for position in (earlier, later))
+        return before if second < 6 else after if first >= 6 else across
+
+    monkeypatch.setattr("vidstyle.shots.cuts._measure_pair", measure)
+    monkeypatch.setattr("vidstyle.shots.cuts._measure_colors", lambda *_: 10)
+    assert cuts(PAN[:6] + OTHER[:6]) == expected
