@@ -71,7 +71,7 @@ def test_saving_overlaps_stylization_and_is_bounded_and_reported_in_order(store,
 
     calling_thread = threading.current_thread()
     call_before_writing(monkeypatch, stall)
-    save_frames(frames(), store, 0, on_frame)
+    save_frames(frames(), store, range(999), on_frame)
     assert reported == list(range(50))
 
 
@@ -83,7 +83,7 @@ def test_failed_frame_raises_and_prevents_later_checkpoints(store, monkeypatch):
 
     call_before_writing(monkeypatch, fail_late)
     with pytest.raises(WorkspaceError, match="No space left"):
-        save_frames(map(stylized, range(13)), store, 0, lambda index, file: None)
+        save_frames(map(stylized, range(13)), store, range(999), lambda index, file: None)
     assert store.find_checkpoints(range(99)) == [4]
 
 
@@ -94,6 +94,6 @@ def test_interrupt_flushes_frames_and_checkpoint(store, monkeypatch):
 
     call_before_writing(monkeypatch, lambda index: time.sleep(0.03))
     with pytest.raises(KeyboardInterrupt):
-        save_frames(frames(), store, 0, lambda index, file: None)
+        save_frames(frames(), store, range(999), lambda index, file: None)
     assert store.saved_frames() == set(range(10))
     assert store.find_checkpoints(range(99)) == [8]

@@ -126,7 +126,7 @@ def _run_conform(arguments: argparse.Namespace, progress: Progress) -> list[str]
     result = conform(*paths, preset=presets, progress=progress, **flag_values(arguments))
     lines = [f"{'shot':<6}{'was':<20}{'is':<20}next job"]
     for number, (was, now, status) in enumerate(result.shots, 1):
-        verdict = f"stylized ({status})" if now and status != "kept" else status
+        verdict = f"stylized ({status})" if now and not status.startswith("kept") else status
         lines.append(f"{number if now else '-':<6}{describe(was):<20}{describe(now):<20}{verdict}")
     words = ["vidstyle", *map(format_path, [paths[0], *paths[1]]), "-o", format_path(paths[2])]
     for number, name in enumerate(result.preset):

@@ -10,6 +10,7 @@ from vidstyle.config.loading import Presets
 from vidstyle.config.settings import Settings
 from vidstyle.console import ProgressBar
 from vidstyle.errors import UsageError, WorkspaceError, translate_memory_errors
+from vidstyle.media.decoding.cursor import FrameCursor
 from vidstyle.paths import PathLike
 from vidstyle.pipeline.chunks.store import is_output_partly_moved
 from vidstyle.pipeline.job.description import Job
@@ -26,6 +27,7 @@ from vidstyle.progress import Progress, record_stage_times
 if TYPE_CHECKING:
     from vidstyle.pipeline.job.job_inputs import JobInputs
     from vidstyle.pipeline.plan.planning import Plan
+    from vidstyle.pipeline.workspace.frame_store import FrameStore
 
 logger = logging.getLogger(__name__)
 
@@ -64,6 +66,7 @@ def stylize(
         fresh: delete the workspace of an earlier run, once this job has been accepted.
         keep_workspace: keep all stylized frames, also when the job has finished. A later job with
             the same output then stylizes only the shots that have changed, and keeps them too.
+            The shots that it replaces stay until the next job that stylizes.
         progress: True for a progress bar, or a `Progress` that receives the job's events.
         workers: the number of shots, or segments of long shots, to stylize in parallel: in
             processes of this machine, or on the Ray cluster that `RAY_ADDRESS` names.
@@ -134,6 +137,8 @@ def run_job(
                 if plan.summary and not (workers or follows_workers):
                     progress.report_reuse(plan.summary)
                 _complete_chunks(inputs, plan, progress)
+                if plan.chunks.frames.layout.is_kept:
+                    _complete_proofs(inputs, plan.chunks.frames, progress)
                 progress.stage("joining the chunks")
                 plan.chunks.join(inputs.source.times, overwrite)
             except Exception:  # a half-written input causes errors of any kind
@@ -148,6 +153,14 @@ def run_job(
             except UsageError as error:
                 logger.warning("the output is complete, but the workspace stays: %s", error)
     return Path(job.output)
+
+
+def _complete_proofs(inputs: JobInputs, store: FrameStore, progress: Progress) -> None:
+    """Saves the proofs of the frames that an earlier job has saved without."""
+    with closing(FrameCursor(inputs.source.frames_ahead)) as cursor:
+        for index in store.list_unproven_frames():
+            progress.stage(f"saving the proof of frame {inputs.source.numbers[index]}")
+            store.save_proof(*cursor.read(range(index, index + 1)))
 
 
 def _complete_chunks(inputs: JobInputs, plan: Plan, progress: Progress) -> None:

@@ -21,7 +21,7 @@ interval at a time, so the queue must hold a typical interval."""
 def save_frames(
     frames: Iterable[StylizedFrame],
     store: FrameStore,
-    segment_start: int,
+    segment: range,
     on_frame: Callable[[int, ImageArray], object],
 ) -> None:
     """Saves stylized frames and their checkpoints to the workspace, in background threads.
@@ -31,7 +31,7 @@ def save_frames(
 
     Args:
         frames: consecutive frames of one segment (a shot, or a part of a long shot).
-        segment_start: the index of the segment's first frame.
+        segment: the frame indices of the segment, in the order of their stylization.
         on_frame: a function that is called on the calling thread, in order, for each saved frame:
             at once for the first frame, and for the other frames when a later frame arrives or
             `frames` ends.
@@ -41,12 +41,14 @@ def save_frames(
         index = result.frame.index
         if index not in finished:
             with timed("saving"):
+                if store.layout.is_kept:
+                    store.save_proof(result.frame)
                 store.save_frame(index, result.image)
         if previous is not None:
             previous.result()  # a checkpoint implies that all earlier frames are on disk
-        if result.checkpoint is not None:
+        if result.checkpoint is not None and index in segment:
             with timed("saving"):
-                store.save_checkpoint(index, to_arrays(result.checkpoint), segment_start)
+                store.save_checkpoint(index, to_arrays(result.checkpoint), segment)
         return index, result.image
 
     def report(saved: Iterable[_Saved]) -> None:

@@ -278,7 +278,8 @@ def plan_segments(
     """Yields the segments of all shots, after splitting long shots for parallel stylization.
 
     Only the unfinished end of a shot is split, and the split is saved in the workspace. A shot that
-    an earlier run has split keeps its segments, and a shot with a painting stays whole.
+    an earlier run has split keeps its segments, a conformed shot has its gaps as segments, and a
+    shot with a painting stays whole.
 
     A shot's segments are yielded last to first. Each segment blends into the first frame of the
     next segment, and in this order can find that frame in the workspace.
@@ -291,7 +292,8 @@ def plan_segments(
         stored = store.shot_of(shot.first)
         # A painting determines the rest of its shot, which other segments would not see.
         is_painted = any(index in shot.frames for index in job.paintings)
-        if not (store.load_split(shot.first) or is_painted or finished.issuperset(shot.frames)):
+        is_divided = store.load_split(shot.first) or store.load_gaps(shot.first) is not None
+        if not (is_divided or is_painted or finished.issuperset(shot.frames)):
             starts = []
             for frames in stored.stretches:
                 last_finished = max(finished.intersection(frames), default=frames.start - 1)

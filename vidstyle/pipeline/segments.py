@@ -4,12 +4,15 @@ A segment is a run of consecutive frames of one shot. A segment is stylized like
 the colour transfer of the whole shot. The segment's last keyframe interval blends into the first
 frame of the next segment. Where the style schedule shows a part of a shot as filmed, each stretch
 counts as a shot of its own. A frame is *unfinished* if it is neither saved nor encoded.
+
+The segments of a conformed shot are its gaps. A gap goes on from the approved frame before it, and
+blends into the approved frame after it. A gap at the shot's head runs backwards in time.
 """
 
 import logging
 from collections.abc import Generator, Iterable, Iterator
 from contextlib import closing, suppress
-from itertools import islice, pairwise
+from itertools import batched, islice, pairwise, product
 from typing import NamedTuple
 
 from pydantic import ValidationError
@@ -26,7 +29,7 @@ from vidstyle.pipeline.job.job_inputs import JobInputs
 from vidstyle.pipeline.plan.scans import closes_loop, scan_shots
 from vidstyle.pipeline.saving import save_frames
 from vidstyle.pipeline.workspace.checkpoints import from_arrays
-from vidstyle.pipeline.workspace.frame_store import FrameStore
+from vidstyle.pipeline.workspace.frame_store import FrameStore, UnreadableFrameError
 from vidstyle.progress import Progress, timed
 from vidstyle.shots.scan import ShotScan
 from vidstyle.temporal.driver import (
@@ -44,6 +47,8 @@ logger = logging.getLogger(__name__)
 _MIN_SEGMENT_INTERVALS = 3
 """Smallest length of a segment, in keyframe intervals. Each segment starts with a full
 optimisation, whose cost a shorter segment would not repay."""
+_BACKWARD_BLOCK_FRAMES = 32
+"""Number of frames that are decoded at once, and held in memory, to be read backwards."""
 
 
 class Segment(NamedTuple):
@@ -52,7 +57,9 @@ class Segment(NamedTuple):
     scan: ShotScan
     """The scan of the whole shot, or of the stretch of the shot that holds the segment."""
     frames: range
-    """Frame indices of the segment."""
+    """Frame indices of the segment, in the order of their stylization."""
+    is_gap: bool = False
+    """Whether the frames around the segment are approved."""
 
 
 def stylize_shots(
@@ -80,8 +87,7 @@ def stylize_segment(
     """Stylizes and saves the unfinished frames of a segment, and hands them to the encoder.
 
     Segments can be stylized in any order. Each range of unfinished frames starts from the last
-    checkpoint before the range. Another version's checkpoints do not fit, and this version would
-    not repeat its strokes, so a shot that it has begun goes on from the frame before the range.
+    checkpoint before the range.
 
     Args:
         cursor: reads the video's frames, and may have read the segment before.
@@ -96,35 +102,47 @@ def stylize_segment(
             # The receiver gets a copy, since it may draw on the frame that the encoder awaits.
             shown = resize(image.copy(), inputs.output_source.info.size, "bilinear")
         progress.frame(index, shown)
-        encoder.advance(index, image, gap.stop)
+        if step > 0:  # an encoder needs its frames in their order
+            encoder.advance(index, image, gap.stop)
 
-    store, first = encoder.frames, segment.frames.start
-    is_foreign = store.layout.versions.get(store.shot_of(first).key) != __version__
+    store, step = encoder.frames, segment.frames.step
     for gap in find_gaps(store, segment.frames):
-        start, bounds = first, SegmentBounds()
-        if not is_foreign:
-            try:
-                start, arrays = store.load_checkpoint(range(first, gap.start))
-                bounds = SegmentBounds(from_arrays(Checkpoint, arrays))
-            except ValidationError:  # the commits between two releases share a version
-                start, is_foreign = first, True
-        if is_foreign and gap.start > first and store.frame_file(gap.start - 1).exists():
-            start, bounds = gap.start - 1, SegmentBounds(start=store.read_frame(gap.start - 1))
-        frames = _decode(inputs, range(start, segment.frames.stop), cursor)
+        start, bounds = _find_start(store, segment, gap.start)
+        frames = _decode(inputs, range(start, segment.frames.stop, step), cursor)
         results = _stylize(inputs, segment, store, frames, bounds)
         with closing(results):  # ends the threads, even if a callback raises
-            save_frames(islice(results, gap.stop - start), store, first, report)
+            save_frames(islice(results, abs(gap.stop - start)), store, segment.frames, report)
+
+
+def _find_start(store: FrameStore, segment: Segment, index: int) -> tuple[int, SegmentBounds]:
+    """Returns the frame with which to begin to reach an index, and what that frame goes on from.
+
+    Another version's checkpoints do not fit, and this version would not repeat its strokes. A shot
+    that it has begun therefore goes on from the frame before the index.
+    """
+    first, step = segment.frames.start, segment.frames.step
+    missing = index
+    if store.layout.versions.get(store.shot_of(first).key) == __version__:
+        with suppress(ValidationError):  # the commits between two releases share a version
+            start, arrays = store.load_checkpoint(range(first, index, step))
+            if arrays:
+                return start, SegmentBounds(from_arrays(Checkpoint, arrays))
+            missing = first
+    if (segment.is_gap or missing != first) and missing - step in segment.scan.frames:
+        with suppress(UnreadableFrameError):
+            return missing - step, SegmentBounds(start=store.read_frame(missing - step))
+    return first, WHOLE_SHOT
 
 
 def find_gaps(store: FrameStore, frames: range) -> list[range]:
-    """Returns ranges that cover the indices in `frames` that are neither saved nor encoded.
+    """Returns parts of `frames` that cover the indices that are neither saved nor encoded.
 
-    Ranges less than a chunk apart are merged, since there may be no checkpoint between them.
+    Parts less than a chunk apart are merged, since there may be no checkpoint between them.
     """
     gaps: list[range] = []
-    for index in sorted(set(frames) - store.finished_frames()):
-        is_near = gaps and index - gaps[-1].stop < CHUNK_FRAMES
-        gaps.append(range(gaps.pop().start if is_near else index, index + 1))
+    for index in sorted(set(frames) - store.finished_frames(), key=frames.index):
+        is_near = gaps and abs(index - gaps[-1].stop) < CHUNK_FRAMES
+        gaps.append(range(gaps.pop().start if is_near else index, index + frames.step, frames.step))
     return gaps
 
 
@@ -146,11 +164,35 @@ def split_evenly(frames: range, count: int, settings: Settings) -> list[int]:
 def load_segments(store: FrameStore, scan: ShotScan) -> list[Segment]:
     """Returns a shot's segments as the workspace records them. An unsplit shot is one segment."""
     shot = store.shot_of(scan.first)
+    if (gaps := store.load_gaps(shot.first)) is not None:
+        return _list_gaps(store, scan, gaps)
     split = store.load_split(shot.first)
     segments = []
     for frames in (stretch for stretch in shot.stretches if stretch.start in scan.frames):
         bounds = sorted({frames.start, *filter(frames.__contains__, split), frames.stop})
         segments += [Segment(scan.crop(frames), range(*pair)) for pair in pairwise(bounds)]
+    return segments
+
+
+def _list_gaps(store: FrameStore, scan: ShotScan, gaps: list[range]) -> list[Segment]:
+    """Returns the gaps of a conformed shot as segments. A lost approved frame becomes a gap too."""
+    shot = store.shot_of(scan.first)
+    missing = {*shot.frames} - store.finished_frames()
+    if missing.difference(*gaps):
+        for index in store.find_checkpoints(shot.frames):
+            store.delete_checkpoint(index)
+        store.save_gaps(shot.first, missing)
+        gaps = store.load_gaps(shot.first) or []
+    # The approved frames' colours were fitted to the first of them, unless that was trimmed.
+    approved = min({*shot.frames}.difference(*gaps), default=shot.first)
+    segments = []
+    for gap, stretch in product(gaps, shot.stretches):
+        if indices := [*filter(stretch.__contains__, gap)]:
+            first, stop = stretch.start, stretch.stop
+            if approved in stretch:
+                first, stop = (approved, stop) if gap.step > 0 else (first, approved + 1)
+            frames = range(indices[0], indices[-1] + gap.step, gap.step)
+            segments.append(Segment(scan.crop(range(first, stop)), frames, is_gap=True))
     return segments
 
 
@@ -163,16 +205,23 @@ def _stylize(
 ) -> Generator[StylizedFrame]:
     """Lazily stylizes frames of a segment, with the colour transfer of the segment's whole shot."""
     scan = segment.scan
-    if segment.frames != scan.frames or bounds.start is not None:
-        bounds = bounds._replace(shot_frames=_decode(inputs, scan.frames))
-    bounds = bounds._replace(end=_end_keyframe(inputs, segment, store))
+    if segment.frames.step < 0:
+        bounds = bounds._replace(is_backward=True)
+    else:
+        if segment.frames != scan.frames or bounds.start is not None:
+            bounds = bounds._replace(shot_frames=_decode(inputs, scan.frames))
+        bounds = bounds._replace(end=_end_keyframe(inputs, segment, store))
     return inputs.stylize_shot(frames, store.shot_of(scan.first).look, scan=scan, bounds=bounds)
 
 
 def _decode(
     inputs: JobInputs, indices: range, cursor: FrameCursor[Frame] | None = None
 ) -> Iterator[Frame]:
-    frames = (cursor or FrameCursor(inputs.source.frames)).read(indices)
+    read = (cursor or FrameCursor(inputs.source.frames)).read
+    frames = read(indices)
+    if indices.step < 0:
+        blocks = batched(indices, _BACKWARD_BLOCK_FRAMES, strict=False)
+        frames = (frame for x in blocks for frame in [*read(range(x[-1], x[0] + 1))][::-1])
     while True:
         with timed("decoding"):
             frame = next(frames, None)
@@ -193,15 +242,18 @@ def _end_keyframe(inputs: JobInputs, segment: Segment, store: FrameStore) -> End
     elif segment.frames.stop == shot.stop and closes_loop(inputs.source, inputs.job.settings, shot):
         settings = inputs.looks[store.shot_of(0).look].settings
         shots = scan_shots(inputs.job, inputs.source, settings, store.directory, Progress())
-        scan, index = load_segments(store, next(shots).scan)[0].scan, 0
+        scan, index = next(shots).scan.crop(store.shot_of(0).stretches[0]), 0
     else:
         return None
 
     def read_or_stylize() -> ImageArray:
         with suppress(MediaError):  # not saved yet
             return store.read_frame(index)
-        segments = load_segments(store, scan)
-        following = next(other for other in segments if other.frames.start == index)
-        return next(_stylize(inputs, following, store, _decode(inputs, following.frames))).image
+        others = (other for other in load_segments(store, scan) if index in other.frames)
+        other = next(others, Segment(scan, range(index, scan.frames.stop)))
+        start, bounds = _find_start(store, other, other.frames.start)
+        frames = _decode(inputs, range(start, other.frames.stop, other.frames.step))
+        with closing(_stylize(inputs, other, store, frames, bounds)) as results:
+            return next(result.image for result in results if result.frame.index == index)
 
     return EndKeyframe(inputs.source.frame_at(index), read_or_stylize, scan)

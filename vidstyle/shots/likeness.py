@@ -10,8 +10,8 @@ import cv2
 import numpy as np
 
 from vidstyle.ops.filters import gaussian_blur
-from vidstyle.ops.resize import Interpolation, resize
-from vidstyle.types import FloatArray, ImageUint8
+from vidstyle.ops.resize import Interpolation, resize, size_of
+from vidstyle.types import FloatArray, ImageUint8, Size
 
 MAX_BLANK_STD = 1.0
 """Standard deviation, in 8-bit grey levels, below which a frame is blank, as in a fade."""
@@ -58,9 +58,19 @@ class Thumbnail(NamedTuple):
     """The standard deviation of `grey`, without noise."""
 
 
+def count_cell_rows(size: Size) -> int:
+    """Returns the number of rows of `Thumbnail.colors` for a frame of this size."""
+    return _choose_size(size)[0] // _CELL_PX
+
+
+def _choose_size(size: Size) -> Size:
+    height, width = _THUMBNAIL_SIZE
+    return (height, width) if size[0] <= size[1] else (width, height)
+
+
 def make_thumbnail(image: ImageUint8) -> Thumbnail:
     """Returns the thumbnail of an RGB image of any size."""
-    height, width = _THUMBNAIL_SIZE[:: 1 if image.shape[0] <= image.shape[1] else -1]
+    height, width = _choose_size(size_of(image))
     mode: Interpolation = "area" if image.shape[0] >= height else "bilinear"
     rgb = np.asarray(resize(image, (height, width), mode), np.float32)
     grey = np.asarray(cv2.cvtColor(rgb, cv2.COLOR_RGB2GRAY), np.float32)

@@ -15,6 +15,7 @@ from vidstyle.pipeline.chunks.records import divide_into_chunks
 from vidstyle.pipeline.job.job_inputs import JobInputs
 from vidstyle.pipeline.job.preparation import prepare_job, prepare_preview
 from vidstyle.pipeline.plan.fingerprint import stays_as_filmed
+from vidstyle.pipeline.plan.migration import convert_format_2
 from vidstyle.pipeline.plan.planning import lay_out
 from vidstyle.pipeline.plan.scans import scan_looks
 from vidstyle.pipeline.preview.previews import choose_frame, preview_settings
@@ -98,6 +99,7 @@ class Survey(Task):
         if self.parameters.shots:
             return
         job = prepare_job(self.parameters.whole_film.stored_job)
+        convert_format_2(job, workspace)
         scanned = scan_looks(job, job.open_sources()[0], workspace.directory, self)
         shots = [Shot(shot.scan.frames, choose_frame(shot.scan)) for shot, _ in scanned]
         source = self.parameters.source.downscale(_THUMBNAIL_SIDE_PX)

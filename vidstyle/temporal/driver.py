@@ -97,6 +97,8 @@ class SegmentBounds(NamedTuple):
     """The keyframe into which the last frames blend."""
     start: ImageArray | None = None
     """The stylized image of the first frame, (H, W, 3), to go on from without a checkpoint."""
+    is_backward: bool = False
+    """Whether the frames come last to first. The scan then ends with the frame of `start`."""
 
 
 WHOLE_SHOT = SegmentBounds()
@@ -117,6 +119,9 @@ def stylize_shot(
 
     # 1. Take off the letterbox and the illumination gain, and pass a black leader through.
     normalized = normalize_frames(frames, scan, context.paintings)
+    if bounds.is_backward:
+        last, context = scan.frames[-1], replace(context, paintings={})
+        normalized = (replace(x, time=-x.time, position=last - x.index) for x in normalized)
     for first in normalized:
         if checkpoint or not first.is_black:
             break

@@ -18,7 +18,6 @@ from tests.pipeline.helpers import (
     write_png,
 )
 from vidstyle import UsageError, cli, conform, stylize
-from vidstyle.pipeline.plan.recognition import recognize_frames
 from vidstyle.pipeline.workspace.frame_store import FrameStore
 
 MEDIA = Path(__file__).parents[3] / "sample_media"
@@ -73,8 +72,8 @@ def test_swapped_and_trimmed_shots_are_kept_by_the_printed_command(capsys):
     assert cli.main(["edit2.mp4", *flags.split(), "--conform"]) == 0
     *table, _, command = capsys.readouterr().out.splitlines()
     assert [" ".join(line.split()) for line in table[1:]] == [
-        "1 6f to 11f 0f to 3f kept",
-        "2 0f to 5f 4f to 8f kept",
+        "1 8f to 11f 0f to 3f kept",
+        "2 0f to 4f 4f to 8f kept",
         "- 12f to 17f - gone",
     ]
     assert Path("looks.toml").read_text() == LOOKS
@@ -86,11 +85,13 @@ def test_swapped_and_trimmed_shots_are_kept_by_the_printed_command(capsys):
     np.testing.assert_array_equal(read_stack(Path("out.mkv")), approved[[8, 9, 10, 11, *range(5)]])
 
 
-def test_longer_shot_keeps_its_look_and_a_new_shot_gets_none():
+def test_longer_shot_keeps_its_look_and_a_new_shot_gets_none(caplog):
     run(stylize, "edit1.mp4", preset="looks.toml")
     result = run(conform, export("edit2.mp4", "d04 c06 b09"), preset="looks.toml")
-    assert [shot.status for shot in result.shots] == ["new", "kept", "3 frames are new", "gone"]
-    assert run_next("edit2.mp4", result) == [*range(4), *range(10, 19)]
+    statuses = ["new", "kept", "kept, but 3 frames are new or changed", "gone"]
+    assert [shot.status for shot in result.shots] == statuses
+    assert run_next("edit2.mp4", result) == [*range(4), *range(16, 19)]
+    assert "--conform" not in caplog.text
     assert [shot.look for shot in FrameStore(Path("out.mkv.vidstyle")).layout.shots] == [0, 0, 1]
 
 
@@ -162,7 +163,7 @@ def test_named_cut_follows_a_longer_shot():
     keywords = {"cuts": ["none", "6f", "12f"], "shots": [{"at": "2f", "style": "none"}]}
     run(stylize, "edit1.mp4", **keywords)
     result = run(conform, export("edit2.mp4", "a08 b06 c06"), **keywords)
-    assert run_next("edit2.mp4", result) == [*range(8)]
+    assert not run_next("edit2.mp4", result)  # the step copies a shot that stays as filmed
     assert list_looks() == [(0, True), (8, False), (14, False)]
 
 
@@ -196,13 +197,49 @@ def test_step_needs_a_finished_job():
     assert not Path("out.mkv.vidstyle").exists()
 
 
-def test_takes_that_differ_in_one_spot_are_not_confused():
-    random = np.random.default_rng(0)
-    scene = random.integers(40, 200, 576)
-    takes = [
-        scene + 30 * (np.arange(576) // 4 == np.arange(x, x + 8)[:, None]) for x in (0, 20, 40)
-    ]
-    stored = np.uint8(np.concatenate(takes[:2]))
-    second, third = (np.uint8(take + random.integers(-2, 3, take.shape)) for take in takes[1:])
-    assert recognize_frames(second[2:], stored).tolist() == [*range(10, 16)]
-    assert recognize_frames(third, stored).max() == -1
+def with_price(images, text):
+    return [cv2.putText(image.copy(), text, (30, 45), 0, 0.6, (255, 255, 255)) for image in images]
+
+
+def test_corrected_frames_are_stylized_again_and_the_others_stay():
+    shot = read_shot("a")
+    make_clip(Path("edit1.mp4"), shot[:3] + with_price(shot[3:6], "15") + shot[6:])
+    run(stylize, "edit1.mp4")
+    approved = read_stack(Path("out.mkv"))
+    make_clip(Path("edit2.mp4"), shot[:3] + with_price(shot[3:6], "18") + shot[6:])
+    assert run_next("edit2.mp4", run(conform, "edit2.mp4")) == [3, 4, 5]
+    is_changed = (read_stack(Path("out.mkv")) != approved).any(axis=(1, 2, 3))
+    assert is_changed.tolist() == 3 * [False] + 3 * [True] + 3 * [False]
+    assert len(run(stylize, "edit2.mp4", shots=[{"at": "0f", "seed": 1}])) == 9
+
+
+def test_small_changes_do_not_add_up_over_several_edits():
+    def brighten(step):
+        images = [np.uint8(x * 0.8 + step * (np.indices(x.shape).sum(0) % 2)) for x in shot]
+        return make_clip(Path(f"edit{step}.mkv"), images, codec="ffv1", pix_fmt="bgr0")
+
+    shot, counts = read_shot("a")[:3], []
+    run(stylize, brighten(0), style_weight=0)
+    for step in range(1, 5):
+        counts.append(len(run_next(brighten(step), run(conform, brighten(step), style_weight=0))))
+    assert counts[0] == 0
+    assert sum(counts) == 3
+
+
+def test_looks_that_meet_within_a_dissolve_are_reported():
+    keywords = {"style_weight": 0, "cuts": ["none", "6f"], "shots": [{"at": "7f", "seed": 1}]}
+    run(stylize, export("edit1.mp4", "a06 c39"), **keywords)
+    first, second = np.array(read_shot("a")), np.array(read_shot("c"))
+    weights = np.linspace(0, 1, 8)[1:-1, None, None, None]
+    blend = np.uint8(first[5] * (1 - weights) + second[3] * weights)
+    make_clip(Path("edit2.mp4"), [*first[:6], *blend, *second[3:]])
+    statuses = [shot.status for shot in run(conform, "edit2.mp4", **keywords).shots]
+    assert ["dissolve" in status for status in statuses] == [False, True]
+
+
+@pytest.mark.parametrize("keywords", [{"loop": True}, {"keyframe_interval": 1, "refine": False}])
+def test_shot_that_cannot_have_gaps_is_stylized_whole(keywords):
+    keywords |= {"style_weight": 0}
+    run(stylize, export("edit1.mp4", "a06"), **keywords)
+    result = run(conform, export("edit2.mp4", "a08"), **keywords)
+    assert run_next("edit2.mp4", result) == [*range(8)]

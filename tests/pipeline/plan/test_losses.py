@@ -39,10 +39,11 @@ def test_kept_workspace_outlasts_other_jobs(film, keywords):
     assert not film.run().frames
 
 
-def test_kept_workspace_of_a_range_holds_only_its_latest_version(film):
+def test_kept_workspace_of_a_range_holds_only_two_versions(film):
     for seed in range(3):
         film.run(end="2f", seed=seed)
     assert len([*film.workspace.glob("frames/*.png")]) == 2
+    assert len([*film.workspace.rglob("*.png")]) == 4
 
 
 def test_fresh_job_no_longer_keeps_the_workspace(film):

@@ -14,7 +14,7 @@ import pytest
 from tests.pipeline.helpers import Interrupted, Recorder, make_style, read_stack, write_png
 from tests.pipeline.plan.workspaces import write_other_cuts
 from tests.pipeline.plan.workspaces.write import CASES, CLIP, DIRECTORY, FORMATS, SETTINGS, STYLE
-from vidstyle import UsageError, stylize
+from vidstyle import UsageError, conform, stylize
 from vidstyle.media.images.files import read_image
 from vidstyle.pipeline.workspace.directory import Workspace
 
@@ -137,6 +137,27 @@ def test_conversion_waits_for_the_old_command(case, has_other_style, tmp_path):
     for _ in range(2):
         run(case, tmp_path, style, style_weight=0)
     assert not run(case, tmp_path).frames
+
+
+def test_workspace_of_1_9_gets_its_proofs_from_its_last_command(tmp_path):
+    workspace = unpack("kept", tmp_path, FORMATS["1.9.0"])
+    arguments = ROOT / CLIP, ROOT / STYLE, tmp_path / "out.mp4"
+    trimmed = SETTINGS | {"start": "3f"}
+    with pytest.raises(UsageError, match="no proofs yet; run the last command"):
+        conform(*arguments, **trimmed)
+    assert not run("kept", tmp_path).frames
+    assert len([*workspace.glob("proofs/*.jpg")]) == FRAME_COUNT
+    assert [shot.status for shot in conform(*arguments, **trimmed).shots] == ["kept", "kept"]
+
+
+@pytest.mark.parametrize("number", [*FORMATS.values()][1:])
+@pytest.mark.parametrize("case", ["kept", "interrupted"])
+def test_format_2_keeps_its_cuts_under_another_detector(case, number, tmp_path, monkeypatch):
+    workspace = unpack(case, tmp_path, number)
+    monkeypatch.setattr("vidstyle.shots.cuts._is_cut", lambda *_: True)
+    with pytest.raises(Interrupted):
+        run(case, tmp_path, progress=Recorder(stop_after=1), style_weight=0)
+    assert [shot.count for shot in Workspace(workspace).read_layout().shots] == [4, 8]
 
 
 def test_workspace_of_1_8_keeps_its_cuts_while_its_input_is_unchanged(tmp_path):

@@ -1,11 +1,14 @@
 """A job stylizes only the shots that its workspace lacks, and equals a fresh job."""
 
+import shutil
+
 import numpy as np
 import pytest
 
 from tests.pipeline.helpers import Interrupted, Recorder, make_style, read_stack, write_png
 from tests.pipeline.plan.film import SHOTS, Film
 from tests.scenes import procedural_image
+from vidstyle.pipeline.workspace.directory import Workspace
 
 
 @pytest.fixture
@@ -46,7 +49,7 @@ def test_changed_setting_is_named(film):
 
 def test_change_to_and_from_the_footage_names_only_the_style(film):
     film.run()
-    for shots in [{"at": "4f", "style": "none"}], []:
+    for shots in [{"at": "4f", "style": "none"}], [{"at": "4f", "seed": 1}]:
         (report,) = film.run(shots=shots).reports
         assert report == "Reusing 1 of 2 shots (3 of 6 frames); changed in the rest: style."
 
@@ -90,14 +93,56 @@ def test_mistyped_flag_and_interruption_lose_nothing(film, typo):
     assert not film.revise(strength=0.5).frames
 
 
-def test_kept_workspace_holds_only_the_current_shots(film):
+def test_kept_workspace_sets_the_replaced_shots_aside(film):
     def list_files(workspace):
         return {file.relative_to(workspace) for file in workspace.rglob("*") if file.is_file()}
 
     film.run()
     film.edit("ac")
     film.revise()
+    assert len([*film.workspace.glob("replaced/frames/*.png")]) == 3
+    shutil.rmtree(film.workspace / "replaced")
     assert list_files(film.workspace) == list_files(film.directory / "fresh.mkv.vidstyle")
+
+
+def test_wrong_command_is_taken_back_without_stylizing(film):
+    film.run()
+    approved = read_stack(film.output)
+    with pytest.raises(Interrupted):
+        film.run(Recorder(stop_after=1), seed=2)
+    film.edit("c")
+    film.run(seed=1)
+    film.run(seed=1, strength=0.5)  # no version, since it only encodes
+    film.edit("ab")
+    assert not film.run().frames
+    np.testing.assert_array_equal(read_stack(film.output), approved)
+
+
+def test_only_one_replaced_version_stays(film):
+    class Interrupter(Recorder):
+        def stage(self, name, done=0, total=0):
+            if name == "joining the chunks":
+                raise Interrupted
+
+    for seed in range(2):
+        film.run(seed=seed, style_weight=0)
+    with pytest.raises(Interrupted):
+        film.run(Interrupter(), seed=2, style_weight=0)
+    film.run(seed=2, style_weight=0)
+    assert len([*film.workspace.rglob("*.png")]) == 12
+    assert not film.run(seed=1, style_weight=0).frames
+
+
+def test_kept_workspace_keeps_its_cuts_under_another_detector(film, monkeypatch):
+    def count_shots(**keywords):
+        film.run(cuts=[], style_weight=0, **keywords)
+        return len(Workspace(film.workspace).read_layout().shots)
+
+    assert count_shots() == 2
+    monkeypatch.setattr("vidstyle.pipeline.plan.scans.__version__", "later")
+    monkeypatch.setattr("vidstyle.shots.cuts._is_cut", lambda *_: False)
+    assert count_shots() == count_shots(start="1f") == 2
+    assert count_shots(fresh=True) == 1
 
 
 @pytest.mark.parametrize("codec", ["h264", "hevc"])

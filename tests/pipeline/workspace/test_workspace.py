@@ -36,7 +36,7 @@ def test_frames_and_checkpoints_round_trip(dtype: type, directory: Path) -> None
     with open_store(directory) as store:
         for index in range(3):
             store.save_frame(index, random_image(index, dtype))
-            store.save_checkpoint(index, {"stylized": np.full(3, index, np.float32)}, 0)
+            store.save_checkpoint(index, {"stylized": np.full(3, index, np.float32)}, range(999))
     with open_store(directory) as store:
         next_index, loaded = store.load_checkpoint(range(9))
         assert next_index == 3
@@ -51,14 +51,14 @@ def test_frames_and_checkpoints_round_trip(dtype: type, directory: Path) -> None
 def test_each_segment_keeps_its_last_checkpoint_of_each_chunk(directory: Path) -> None:
     with open_store(directory) as store:
         for index, segment_start in (0, 0), (9, 0), (10, 10), (20, 10), (CHUNK_FRAMES, 10):
-            store.save_checkpoint(index, {}, segment_start)
+            store.save_checkpoint(index, {}, range(segment_start, 999))
         assert store.find_checkpoints(range(999)) == [9, 20, CHUNK_FRAMES]
 
 
 def test_later_format_is_refused_and_kept(directory: Path) -> None:
     with open_store(directory) as store:
         store.save_frame(0, random_image(0))
-    (directory / "job.json").write_text('{"format": 3, "version of vidstyle": "9.0"}')
+    (directory / "job.json").write_text('{"format": 4, "version of vidstyle": "9.0"}')
     with pytest.raises(UsageError, match=r"format of vidstyle 9\.0; upgrade"), Workspace(directory):
         pass
     assert store.finished_frames() == {0}
@@ -109,7 +109,7 @@ def test_damaged_checkpoint_is_named_and_an_earlier_one_is_used(
 ) -> None:
     with open_store(directory) as store:
         for index in (5, CHUNK_FRAMES):
-            store.save_checkpoint(index, {"stylized": np.ones(1000)}, 0)
+            store.save_checkpoint(index, {"stylized": np.ones(1000)}, range(999))
         for index, next_index in (CHUNK_FRAMES, 6), (5, 0):
             path = store.checkpoint_file(index)
             path.write_bytes(path.read_bytes()[:500])

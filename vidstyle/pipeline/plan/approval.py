@@ -1,7 +1,7 @@
 """The record of the edit that a kept workspace has last completed, for `--conform`."""
 
 from bisect import bisect_left
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
@@ -12,12 +12,13 @@ from vidstyle.media.decoding.source import Source, input_kind
 from vidstyle.media.decoding.timeline import cut_numbers
 from vidstyle.pipeline.job.looks import locate_looks
 from vidstyle.pipeline.job.preparation import PreparedJob
-from vidstyle.pipeline.plan.recognition import Origins, recognize_shots
-from vidstyle.pipeline.plan.scans import ScannedShot
+from vidstyle.pipeline.plan.recognition import Recognizer
+from vidstyle.pipeline.plan.scans import ScannedShot, make_input_key
 from vidstyle.pipeline.workspace.checkpoints import from_arrays, to_arrays
 from vidstyle.pipeline.workspace.directory import Workspace
 from vidstyle.pipeline.workspace.disk import read_arrays, write_arrays
-from vidstyle.pipeline.workspace.layout import Layout, StoredShot, make_key
+from vidstyle.pipeline.workspace.layout import Layout, make_key
+from vidstyle.shots.likeness import count_cell_rows
 from vidstyle.types import ImageUint8
 
 
@@ -41,16 +42,23 @@ class Edit(NamedTuple):
     """Each position in `cuts` → the index of the frame after the cut."""
     masks_key: str
     """Digest of the masks if they are the same wherever a shot lies, and otherwise empty."""
+    conformed_key: str = ""
+    """Digest of the input to which `--conform` has last carried this edit's frames."""
 
     @property
     def layout(self) -> Layout:
         """The job's layout, with nothing but the shots."""
         return Layout.model_validate_json(self.shots_json)
 
-    def recognize(self, other: Edit, shots: Iterable[StoredShot]) -> Origins:
-        """Returns where the frames of some shots of another edit lie in this edit."""
-        starts = [shot.first for shot in self.layout.shots]
-        return recognize_shots((other.cells[shot.frames] for shot in shots), self.cells, starts)
+    def create_recognizer(self) -> Recognizer:
+        """Returns an index of this edit's frames, in which another edit's can be found."""
+        return Recognizer(self.cells, [shot.frames for shot in self.layout.shots], self.cell_rows)
+
+    @property
+    def cell_rows(self) -> int:
+        """The number of rows that each frame's cells form."""
+        width, height = map(int, self.layout.shots[0].fingerprint["render size"].split("x"))
+        return count_cell_rows((height, width))
 
 
 def describe_edit(
@@ -72,7 +80,7 @@ def describe_edit(
         masks_key = make_key([*map(job.stamps.find_digest, masks), sorted(settings.selected_names)])
     return Edit(
         job.source.absolute().stem,
-        make_key([*map(job.stamps.find_digest, dict.fromkeys(source.input_files))]),
+        make_input_key(job, source),
         f"{settings.start} {settings.end}",
         layout.model_dump_json(include={"shots"}),
         source.numbers,
@@ -85,10 +93,11 @@ def describe_edit(
 
 def read_approved_edit(workspace: Workspace) -> Edit | None:
     """Returns the record of a workspace, or None if that is missing or invalid."""
-    with suppress(ValueError, KeyError, TypeError, AttributeError):
+    with suppress(ValueError, LookupError, TypeError, AttributeError):
         edit: Edit = from_arrays(Edit, read_arrays(workspace.edit_file, "a job writes it again"))
         indices = [index for shot in edit.layout.shots for index in shot.frames[: len(edit.cells)]]
-        if indices == [*range(len(edit.cells))] and len(indices) == len(edit.numbers):
+        is_whole = indices == [*range(len(edit.cells))] and len(indices) == len(edit.numbers)
+        if is_whole and edit.cell_rows:
             return edit
     return None
 

@@ -8,7 +8,7 @@ change what goes into a fingerprint is to change the workspace's format.
 import hashlib
 import re
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from functools import cache, cached_property, partial
 from pathlib import Path
 
@@ -67,22 +67,33 @@ def stays_as_filmed(fingerprint: dict[str, str]) -> bool:
 
 
 def list_look_changes(
-    shot: StoredShot, others: Iterable[StoredShot], look: Look, has_same_masks: bool
+    shot: StoredShot, other: StoredShot, look: Look, has_same_masks: bool
 ) -> set[str]:
-    """Returns the names of what differs between a shot and others, but for their input frames."""
-    changes = set()
-    for other in others:
-        own, ignored = dict(shot.fingerprint), {FRAMES_NAME, "letterbox"}
-        if _WEIGHTS_NAME in own and look.styles and not look.settings.style_schedule:
-            weights = look.settings.blend_weights(len(look.styles), look.settings.mask_count)
-            own[_WEIGHTS_NAME] = make_key([[round(x, 9) for x in weights if x]] * other.count)
-        if stays_as_filmed(own) and stays_as_filmed(other.fingerprint):
-            ignored.add("--style-schedule")
-        # The digests of these cover the input frames, or their number.
-        alike = {"--recolor-style", *(("--mask", "--select") if has_same_masks else ())}
-        ignored |= alike & own.keys() & other.fingerprint.keys()
-        changes |= {name for name, _ in own.items() ^ other.fingerprint.items()} - ignored
-    return changes
+    """Returns the names of what differs between two shots, but for their input frames."""
+    own, ignored = dict(shot.fingerprint), {FRAMES_NAME, "letterbox"}
+    if _WEIGHTS_NAME in own and look.styles and not look.settings.style_schedule:
+        weights = look.settings.blend_weights(len(look.styles), look.settings.mask_count)
+        own[_WEIGHTS_NAME] = make_key([[round(x, 9) for x in weights if x]] * other.count)
+    if stays_as_filmed(own) and stays_as_filmed(other.fingerprint):
+        ignored.add("--style-schedule")
+    # The digests of these cover the input frames, or their number.
+    alike = {"--recolor-style", *(("--mask", "--select") if has_same_masks else ())}
+    ignored |= alike & own.keys() & other.fingerprint.keys()
+    return {name for name, _ in own.items() ^ other.fingerprint.items()} - ignored
+
+
+def list_frame_inputs(shot: StoredShot, look: Look, has_same_masks: bool) -> list[str]:
+    """Returns the flags that tie a shot's frames to their positions in it, such as a painting."""
+    names, settings = shot.fingerprint.keys(), look.settings
+    has_fade = names & {"--style-schedule", _WEIGHTS_NAME}
+    uses = {
+        "--keyframes": "--keyframes" in names or ("style" in names and not look.styles),
+        "--loop": "--loop" in names,
+        "--flow": settings.flow_files,
+        "--style-schedule": settings.style_schedule and has_fade,
+        "--select" if settings.select else "--mask": not has_same_masks,
+    }
+    return [flag for flag, is_used in uses.items() if is_used]
 
 
 def _keeps_border(paintings: Paintings, path: Path) -> bool:

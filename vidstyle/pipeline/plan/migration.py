@@ -1,9 +1,10 @@
 """Converts the workspaces of earlier releases.
 
-The layout of 1.8.0 lacks a few fields. Format 1 has one fingerprint for a whole job, and no keys.
-That job is rebuilt from its `job.json`, and its files get the names of its shots. The job that is
-running then reuses them like any others. Checkpoints are not converted, so an unfinished shot goes
-on from its last frame.
+Format 2 has its cuts only in its scans, and the layout of 1.8.0 lacks a few fields.
+
+Format 1 has one fingerprint for a whole job, and no keys. That job is rebuilt from its `job.json`,
+and its files get the names of its shots. The job that is running then reuses them like any others.
+Checkpoints are not converted, so an unfinished shot goes on from its last frame.
 """
 
 import ast
@@ -15,6 +16,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import replace
 from fractions import Fraction
+from itertools import product
 from pathlib import Path
 from typing import Any
 
@@ -34,16 +36,25 @@ from vidstyle.pipeline.chunks.records import ChunkRecord, describe_chunk, name_c
 from vidstyle.pipeline.chunks.store import ChunkStore
 from vidstyle.pipeline.job.preparation import PreparedJob
 from vidstyle.pipeline.plan.fingerprint import hash_weights
-from vidstyle.pipeline.workspace.directory import FORMAT_1_MANIFEST, Workspace, read_manifest
+from vidstyle.pipeline.plan.scans import describe_input, store_cuts
+from vidstyle.pipeline.workspace.checkpoints import from_arrays
+from vidstyle.pipeline.workspace.directory import (
+    FORMAT_1_MANIFEST,
+    FORMAT_2_SCANS,
+    Workspace,
+    read_manifest,
+)
 from vidstyle.pipeline.workspace.disk import (
     list_names,
+    move_file,
     read_arrays,
     read_file,
     translate_disk_errors,
     write_text,
 )
 from vidstyle.pipeline.workspace.frame_store import FrameStore
-from vidstyle.pipeline.workspace.layout import FRAMES_NAME, Layout
+from vidstyle.pipeline.workspace.layout import FRAMES_NAME, Layout, make_key
+from vidstyle.shots.scan import ShotScan
 
 logger = logging.getLogger(__name__)
 
@@ -63,6 +74,11 @@ _TEXT_KEYWORDS = (
     "start end codec codec_profile pix_fmt optimizer network_width style_loss mask_blend"
 )
 """The settings whose values format 1 holds without quotes."""
+_SCAN_VERSIONS = (
+    ["1.8.0"],
+    ["1.9.0", ["scan", "frames_key", "letterbox_key", "unrounded_key", "cells"], []],
+)
+"""The last parts of the key of a scan in each release of format 2."""
 _MANIFEST_ERRORS = (
     UsageError,
     KeyError,
@@ -78,7 +94,7 @@ _MANIFEST_ERRORS = (
 def migrate(
     job: PreparedJob, workspace: Workspace, lay_out: Callable[[PreparedJob], Layout]
 ) -> None:
-    """Converts the files of format 1 in a locked workspace, if there are any.
+    """Converts the files of earlier formats in a locked workspace, if there are any.
 
     The old job's input, styles and masks must be among the files of `job`. Otherwise, the old files
     stay as they are for a later job. An interrupted conversion can be repeated.
@@ -87,7 +103,7 @@ def migrate(
         lay_out: returns the layout of a job, without chunks.
     """
     manifest_file = workspace.directory / FORMAT_1_MANIFEST
-    earlier = _complete_layout(workspace)
+    earlier = convert_format_2(job, workspace)
     if not manifest_file.exists():
         return
     records = read_records(workspace.chunk_directory, _CHUNK_NAME)
@@ -120,6 +136,39 @@ def migrate(
         delete_file(manifest_file)
 
 
+def convert_format_2(job: PreparedJob, workspace: Workspace) -> Layout:
+    """Converts a locked workspace's layout, which it returns, and the cuts of a job's input."""
+    layout, directory = _complete_layout(workspace), workspace.directory / FORMAT_2_SCANS
+    names, cuts = set(list_names(directory)), job.settings.cuts
+    if not names or "none" in cuts or (source := job.open_sources()[0]).info.frames == 1:
+        return layout
+    # The user may have added cuts at the end, or one anywhere, and may have chosen a range.
+    earlier = [cuts[:n] + rest for n in range(len(cuts))[::-1] for rest in ((), cuts[n + 1 :])]
+    ranges: list[dict[str, None]] = [{}, {"start": None, "end": None}]
+    for version, kept, selection in product(_SCAN_VERSIONS, [cuts, *earlier], ranges):
+        old_job = job.override(cuts=kept, **selection)
+        description = describe_input(job, source, old_job.settings)
+        for method in product([True, False], repeat=3):
+            key = make_key([*description, method, *version])
+            if f"{key}-{0:07}.npz" in names:
+                _convert_scans(old_job, workspace, key)
+    return layout
+
+
+def _convert_scans(job: PreparedJob, workspace: Workspace, key: str) -> None:
+    """Stores the cuts of a job's complete scans of format 2, and deletes the scans."""
+    source, directory, starts = job.open_source(), workspace.directory / FORMAT_2_SCANS, [0]
+    with suppress(*_MANIFEST_ERRORS, IndexError):
+        while arrays := read_arrays(directory / f"{key}-{starts[-1]:07}.npz", "ignoring it"):
+            scan = ShotScan(*from_arrays(list[Any], arrays)[0])
+            starts.append(starts[-1] + max(len(scan.illumination_gain), 1))
+    if starts.pop() == source.info.frames:
+        store_cuts(job, source, workspace.directory, starts)
+    with translate_disk_errors(directory):
+        for file in directory.glob(f"{key}-*.npz"):
+            delete_file(file)
+
+
 def _complete_layout(workspace: Workspace) -> Layout:
     """Returns a workspace's layout, after adding what earlier releases have not recorded."""
     layout = workspace.read_layout()
@@ -127,7 +176,7 @@ def _complete_layout(workspace: Workspace) -> Layout:
         for values in (shot.fingerprint for shot in layout.shots):
             layout.aliases[values.get("--model", "")] = ""
             layout.aliases[values.get(FRAMES_NAME, "")] = values.get("letterbox", "")
-        for file in workspace.directory.glob("scans/[!.]*.npz"):  # those of earlier jobs too
+        for file in workspace.directory.glob(f"{FORMAT_2_SCANS}/[!.]*.npz"):  # of earlier jobs too
             with suppress(*_MANIFEST_ERRORS):
                 _, digest, letterbox = json.loads(str(read_arrays(file, "ignoring it")["record"]))
                 layout.aliases[str(digest)] = str(letterbox)
@@ -254,10 +303,12 @@ def _convert_shots(store: FrameStore) -> None:
     directory = store.directory
     for shot in store.layout.shots:
         for position, index in enumerate(shot.frames):
-            _move(directory / "frames" / f"{index:07}.png", store.frame_file(index))
+            move_file(directory / "frames" / f"{index:07}.png", store.frame_file(index))
             for number, key in enumerate(shot.mask_keys):
                 masks = directory / "masks"
-                _move(masks / str(number) / frame_name(index), masks / key / frame_name(position))
+                move_file(
+                    masks / str(number) / frame_name(index), masks / key / frame_name(position)
+                )
         with suppress(ValueError, TypeError, OverflowError, RecursionError):  # most are not split
             starts = json.loads(read_file(directory / "splits" / f"{shot.first:07}.json"))
             store.save_split(shot.first, [*map(int, starts)])
@@ -286,16 +337,9 @@ def _convert_chunk(
     converted = FrameStore(store.directory, layout.model_copy(update={"chunks": chunks}))
     files = dict(zip(old_names, ChunkStore(job, converted).list_files(chunk), strict=True))
     for old_name, file in files.items():
-        _move(file.with_name(old_name), file)
+        move_file(file.with_name(old_name), file)
     digests = {file.name: record.digests[old_name] for old_name, file in files.items()}
     write_text(
         converted.record_file(chunk), ChunkRecord(describe_chunk(layout, chunk), digests).to_json()
     )
     delete_file(store.workspace.chunk_directory / f"{name}.json")
-
-
-def _move(file: Path, target: Path) -> None:
-    """Renames a file, if it exists."""
-    if file.is_file():
-        target.parent.mkdir(parents=True, exist_ok=True)
-        file.replace(target)

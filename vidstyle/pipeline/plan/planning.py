@@ -6,6 +6,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
+import numpy as np
+
 from vidstyle._version import __version__
 from vidstyle.media.encoding.output import output_kind
 from vidstyle.networks.weights import load_vgg
@@ -16,15 +18,13 @@ from vidstyle.pipeline.job.tracked_masks import track_masks
 from vidstyle.pipeline.plan.approval import Edit, describe_edit, read_approved_edit
 from vidstyle.pipeline.plan.fingerprint import Fingerprinter, stays_as_filmed
 from vidstyle.pipeline.plan.migration import migrate
-from vidstyle.pipeline.plan.recognition import find_new_frames, recognize_frames
-from vidstyle.pipeline.plan.scans import find_stored_cuts, make_scan_key, scan_looks
+from vidstyle.pipeline.plan.scans import make_scan_key, scan_looks
 from vidstyle.pipeline.workspace.directory import Workspace
 from vidstyle.pipeline.workspace.disk import list_names, translate_disk_errors
 from vidstyle.pipeline.workspace.frame_store import FrameStore
 from vidstyle.pipeline.workspace.layout import FRAMES_NAME, Layout, StoredShot, make_key
 from vidstyle.progress import Progress
 from vidstyle.shots.scan import ShotScan, list_scan_settings
-from vidstyle.types import ImageUint8
 
 logger = logging.getLogger(__name__)
 
@@ -71,12 +71,14 @@ def plan_job(job: PreparedJob, workspace: Workspace, keep_frames: bool, progress
         checkpoints = store.find_checkpoints(range(layout.shots[-1].frames.stop))
         layout.protected = frozenset(store.saved_frames().union(checkpoints))
         layout.command = earlier.command
-    begun = {name[:16] for name in saved_names}
+    begun = {name[:16] for name in saved_names} | workspace.list_replaced()
     layout.versions = {key: value for key, value in earlier.versions.items() if key in begun}
     layout.versions = {shot.key: __version__ for shot in layout.shots} | layout.versions
+    _copy_repeated_shots(store)
+    is_resumed = earlier.is_new_version and earlier.list_keys() == layout.list_keys()
+    layout.is_new_version = is_resumed or len(store.finished_frames()) < len(edit.numbers)
     workspace.write_layout(layout)
 
-    _copy_repeated_shots(store)
     chunks = ChunkStore(job, store)
     chunks.prepare()
     _suggest_conform(store, edit)
@@ -105,50 +107,52 @@ def start_afresh(job: PreparedJob, progress: Progress) -> None:
 def lay_out(
     job: PreparedJob, workspace: Workspace, progress: Progress
 ) -> tuple[list[ShotScan], Layout, Edit]:
-    """Returns the scans of a job's shots, the job's layout without chunks, and its record."""
+    """Returns the scans of a job's shots, the job's layout without chunks, and its record.
+
+    The job's shots that a later version has replaced are brought back.
+    """
     source, output_source = job.open_sources()
     aliases = workspace.read_layout().aliases
     fingerprinter = Fingerprinter(job, source, aliases)  # a download may fail, so it is first
     scanned = scan_looks(job, source, workspace.directory, progress)
     kinds = {list_scan_settings(look.settings): look.settings for look in job.list_looks()}
-    stored_key, starts = find_stored_cuts(job, source, workspace.directory)
-    scan_keys = (make_scan_key(job, source, settings, starts) for settings in kinds.values())
     layout = Layout(
         shots=fingerprinter.describe_shots(scanned),
-        scan_keys=[*scan_keys, *filter(None, [stored_key])],
+        scan_keys=[make_scan_key(job, source, settings) for settings in kinds.values()],
         encoding=describe_encoding(job, output_source),
         aliases=aliases,
     )
     job.stamps.check_all()
+    workspace.restore(layout.list_keys())
     shots = [shot for shot, _ in scanned]
     return [shot.scan for shot in shots], layout, describe_edit(job, source, shots, layout)
-
-
-def _is_recognized(cells: ImageUint8, stored: ImageUint8) -> bool:
-    origins = recognize_frames(cells, stored)
-    return bool(origins.max() >= 0 and not find_new_frames(cells, origins).any())
 
 
 def _suggest_conform(store: FrameStore, edit: Edit) -> None:
     """Warns if shots of a new input are about to be stylized that `--conform` would keep."""
     approved = read_approved_edit(store.workspace)
-    if approved is None or approved.input_key == edit.input_key:
+    if approved is None or edit.input_key in (approved.input_key, approved.conformed_key):
         return
     finished, known = store.finished_frames(), approved.layout.list_frame_digests()
     size = approved.layout.shots[0].fingerprint.get("render size")
-    count = sum(
-        _is_recognized(edit.cells[shot.frames], approved.cells)
+    shots = [
+        shot.frames
         for shot in store.layout.shots
         if not finished.issuperset(shot.frames)
         and shot.fingerprint[FRAMES_NAME] not in known
         and shot.fingerprint["render size"] == size
-    )
-    if count:
+    ]
+    if not shots:
+        return
+    recognizer = approved.create_recognizer()
+    owners = recognizer.find_shots(edit.cells, shots, lambda *_: True)
+    found = (recognizer.find_frames(edit.cells[shot], owners[shot]) >= 0 for shot in shots)
+    if count := sum(np.mean(is_found) > 0.5 for is_found in found):
         logger.warning(
             "stylizing %d shot%s again that the last edit seems to have too; "
             "if only the edit has changed, stop, and add --conform to keep the approved frames",
             count,
-            "s" * (count > 1),
+            "s" * int(count > 1),
         )
 
 
@@ -157,13 +161,13 @@ def _copy_repeated_shots(store: FrameStore) -> None:
     saved, finished = store.saved_frames(), store.finished_frames()
     for shot in store.layout.shots:
         key = make_key(shot.fingerprint)
-        if shot.key == key:
+        if shot.key == key or store.load_gaps(shot.first) is not None:
             continue
         original = next(other for other in store.layout.shots if other.key == key)
         if saved.issuperset(original.frames):
             for index, copied in zip(original.frames, shot.frames, strict=True):
                 if copied not in finished:
-                    store.copy_frame(store.frame_file(index), copied)
+                    store.copy_frame(store, index, copied)
 
 
 def _summarize(store: FrameStore, earlier: Layout) -> str:

@@ -7,7 +7,6 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from fractions import Fraction
 from functools import cache
-from itertools import product
 from pathlib import Path
 from typing import NamedTuple
 
@@ -18,12 +17,13 @@ from vidstyle.config.sections import SourceSettings
 from vidstyle.config.settings import Settings
 from vidstyle.config.shot_looks import choose_look
 from vidstyle.media.decoding.source import Source
-from vidstyle.media.decoding.timeline import find_regular_rate, snap_to_frame_rate
+from vidstyle.media.decoding.timeline import cut_numbers, find_regular_rate, snap_to_frame_rate
 from vidstyle.pipeline.job.looks import locate_looks
 from vidstyle.pipeline.job.preparation import PreparedJob
 from vidstyle.pipeline.workspace.checkpoints import from_arrays, to_arrays
-from vidstyle.pipeline.workspace.disk import list_names, read_arrays, write_arrays
+from vidstyle.pipeline.workspace.disk import read_arrays, write_arrays
 from vidstyle.pipeline.workspace.layout import make_key
+from vidstyle.pipeline.workspace.stored_cuts import StoredCuts, add_cuts, find_cuts
 from vidstyle.progress import Progress
 from vidstyle.shots.cuts import split_shots
 from vidstyle.shots.scan import ShotScan, list_scan_settings, scan_shot
@@ -72,49 +72,42 @@ def scan_looks(
     return [(scan_all(looks[look].settings)[number], look) for number, look in enumerate(chosen)]
 
 
-def make_scan_key(job: PreparedJob, source: Source, settings: Settings, starts: list[int]) -> str:
+def make_input_key(job: PreparedJob, source: Source) -> str:
+    """Returns a digest of the files of a job's input."""
+    return make_key(_list_digests(job, source))
+
+
+def make_scan_key(job: PreparedJob, source: Source, settings: Settings) -> str:
     """Returns a digest of all that decides the scans of a job's input under a look's settings."""
-    method = list_scan_settings(settings), __version__, ScannedShot._fields, starts
-    return make_key([*_describe_input(job, source, settings), *method])
+    method = list_scan_settings(settings), __version__, ScannedShot._fields
+    return make_key([*describe_input(job, source, settings), *method])
 
 
-def _describe_input(job: PreparedJob, source: Source, settings: Settings) -> list[object]:
-    files = [*map(job.stamps.find_digest, dict.fromkeys(source.input_files))]
+def describe_input(job: PreparedJob, source: Source, settings: Settings) -> list[object]:
+    """Returns all that decides the frames of a job's input, and the cuts that the user names."""
     selection = [getattr(settings, keyword) for keyword in SourceSettings.model_fields]
-    return [files, selection, (source.info.kind, source.info.size, source.info.bytes_per_channel)]
+    form = source.info.kind, source.info.size, source.info.bytes_per_channel
+    return [_list_digests(job, source), selection, form]
 
 
-def find_stored_cuts(
-    job: PreparedJob, source: Source, directory: Path | None
-) -> tuple[str, list[int]]:
-    """Finds the shots into which 1.8.0 has divided a job's input. Other cuts would repaint them.
+def _list_digests(job: PreparedJob, source: Source) -> list[str]:
+    return [*map(job.stamps.find_digest, dict.fromkeys(source.input_files))]
 
-    Returns:
-        The key of those scans, and the index of each shot's first frame. Both are empty if the
-        workspace has no such scans of the job's range, or of the whole input.
-    """
-    if directory is None or "none" in job.settings.cuts:
-        return "", []
-    names = set(list_names(directory / "scans"))
-    cuts = job.settings.cuts  # the user may have added some at the end, or one anywhere
-    earlier = [cuts[:n] + rest for n in range(len(cuts))[::-1] for rest in ((), cuts[n + 1 :])]
-    for kept, selection in product([cuts, *earlier], [{}, {"start": None, "end": None}]):
-        changes = {"cuts": kept, **selection}
-        description = _describe_input(job, source, job.settings.override(**changes))
-        for method in product([True, False], repeat=3):
-            key = make_key([*description, method, "1.8.0"])
-            if f"{key}-{0:07}.npz" not in names:
-                continue
-            numbers, starts = job.override(**changes).open_source().numbers, [0]
-            while starts[-1] < len(numbers):
-                arrays = read_arrays(_name_scan(directory, key, starts[-1]), "ignoring it")
-                if not arrays:
-                    break
-                scan, *_ = from_arrays(tuple[ShotScan, str, str], arrays)
-                starts.append(starts[-1] + max(len(scan.frames), 1))
-            if starts.pop() == len(numbers):
-                return key, [bisect_left(source.numbers, numbers[start]) for start in starts]
-    return "", []
+
+def store_cuts(job: PreparedJob, source: Source, directory: Path, starts: list[int]) -> None:
+    """Records in a workspace the index of the first frame of each of a job's shots."""
+    named = cut_numbers(source.input_times, job.settings)
+    numbers = np.array(source.numbers)
+    record = StoredCuts(make_input_key(job, source), numbers, named, numbers[starts].tolist())
+    add_cuts(directory, record)
+
+
+def _find_stored_starts(job: PreparedJob, source: Source, directory: Path) -> list[int]:
+    """Returns the first index of each shot, and the number of frames, if the cuts are stored."""
+    named = cut_numbers(source.input_times, job.settings)
+    stored = find_cuts(directory, make_input_key(job, source), source.numbers, named)
+    starts = (bisect_left(source.numbers, number) for number in stored + named)
+    return sorted({0, *starts, source.info.frames}) if stored else []
 
 
 def _name_scan(directory: Path, key: str, start: int) -> Path:
@@ -125,7 +118,9 @@ def scan_shots(
     job: PreparedJob, source: Source, settings: Settings, directory: Path | None, progress: Progress
 ) -> Iterator[ScannedShot]:
     """Lazily yields each shot: read from the workspace `directory`, or scanned and saved there."""
-    info, (_, starts) = source.info, find_stored_cuts(job, source, directory)
+    info = source.info
+    cuts_directory = directory if "none" not in job.settings.cuts and info.frames > 1 else None
+    starts = _find_stored_starts(job, source, cuts_directory) if cuts_directory else []
     digests: dict[int, bytes] = {}
     # The input's times are all snapped or all as stored, so each shot's are snapped for its key.
     find_rate = cache(lambda: find_regular_rate(source.times, info.rate))
@@ -161,12 +156,13 @@ def scan_shots(
 
     # Cuts depend on the frames before them, so a missing scan needs the video from its start.
     shots = split_shots(read_frames(), runs_ahead=True)
-    key = make_scan_key(job, source, settings, starts)
-    start = 0
-    while start < info.frames:
+    key = make_scan_key(job, source, settings)
+    found = [0]
+    while (start := found[-1]) < info.frames:
+        stops = [starts[len(found)]] if starts else range(start + 1, info.frames + 1)
         file = directory and _name_scan(directory, key, start)
         scanned = file and from_arrays(ScannedShot, read_arrays(file, "scanning the shot again"))
-        if not (scanned and scanned.scan.first == start < scanned.scan.frames.stop <= info.frames):
+        if not (scanned and scanned.scan.first == start and scanned.scan.frames.stop in stops):
             shot = next(shot for shot in shots if shot.first == start)
             number = info.number + start
             logger.info("%s: shot %d starts at frame %d", info.path.name, shot.index + 1, number)
@@ -175,7 +171,9 @@ def scan_shots(
                 write_arrays(file, to_arrays(scanned))
             progress.stage("analysing the shot")
         yield scanned
-        start = scanned.scan.frames.stop
+        found.append(scanned.scan.frames.stop)
+    if cuts_directory and not starts:
+        store_cuts(job, source, cuts_directory, found[:-1])
 
 
 def closes_loop(source: Source, settings: Settings, shot: range) -> bool:

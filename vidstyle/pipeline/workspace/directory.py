@@ -3,19 +3,23 @@
     OUTPUT.vidstyle/
       job.json                          the format, and the latest job's `Layout`
       edit.npz                          the edit of the last kept job; see `plan.approval`
+      cuts.npz                          the cuts of each input; see `stored_cuts`
       lock, owner                       the job's lock, and the process that has taken the lock
       scans/KEY-0000400.npz             the scan of the shot from this frame of the input on
       frames/KEY-0000012.png            a stylized frame of a shot, before compositing
+      proofs/KEY-0000012.jpg            the input of a kept frame; see `proofs`
       checkpoints/KEY-0000024.npz       the state after a keyframe of a shot
       splits/KEY.json                   where a shot is split into segments
+      gaps/KEY.json                     the frames that a conformed shot has not inherited
       chunks/0000250-0000499-ID.mp4     a chunk: frames that are composited and encoded
       chunks/0000250-0000499-ID.json    the chunk's record; see `vidstyle.pipeline.chunks.store`
       masks/KEY/                        the tracked masks of a shot
+      replaced/frames/, …               the files of the shots that the last version has replaced
 
 A key is a digest of all that decides a file's content, and a shot's frames count from its start. A
 job therefore finds what it can reuse by name, wherever the shot lies, and overwrites nothing that
 another job could reuse. Only a job that has succeeded, and is no trial, deletes the files of
-other keys.
+other keys. A kept workspace sets them aside instead, until the next version.
 
 The process that runs the job locks the directory. Workers do not: two workers that stylize the
 same segment write identical files.
@@ -31,6 +35,7 @@ import os
 import platform
 import re
 import shutil
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Self
@@ -43,20 +48,28 @@ from vidstyle.errors import UsageError, VidstyleError, WorkspaceError
 from vidstyle.paths import delete_spent_file, walk_tree
 from vidstyle.pipeline.workspace.disk import (
     list_names,
+    move_file,
     read_file,
     translate_disk_errors,
     write_text,
 )
 from vidstyle.pipeline.workspace.layout import DETECTOR_NAME, Layout
-from vidstyle.pipeline.workspace.own_files import delete_own_paths
+from vidstyle.pipeline.workspace.own_files import delete_own_paths, list_own_paths
+from vidstyle.pipeline.workspace.stored_cuts import CUTS_NAME
 
-FORMAT = 2
+FORMAT = 3
 """Version of the files' names and contents, which is independent of vidstyle's version.
-`pipeline.plan.migration` converts format 1."""
+`pipeline.plan.migration` converts earlier formats."""
 VERSION_KEY = "version of vidstyle"
 """Name under which `job.json` holds the version of vidstyle that has written the file."""
 FORMAT_1_MANIFEST = "job-1.json"
 """Name under which a `job.json` of format 1 waits until its frames are converted."""
+FORMAT_2_SCANS = "scans-2"
+"""Name of the directory in which the scans of format 2 wait until their cuts are converted."""
+_REPLACED = "replaced"
+"""Name of the directory with the files of replaced shots."""
+_SHOT_DIRECTORIES = "frames", "proofs", "checkpoints", "splits", "gaps", "masks"
+"""The subdirectories whose files are set aside with their shot."""
 _LONGEST_PATH = "chunks/.000000/.0000000-0000000-00000000-000.part.jpeg"
 """The longest path that a job writes, relative to the workspace."""
 _WORK_DIRECTORIES = "frames", "chunks", "masks"
@@ -159,6 +172,11 @@ class Workspace:
         saved = read_manifest(self._manifest_file)
         if saved.get("format") == FORMAT:
             return
+        if saved.get("format") == 2:
+            with suppress(FileNotFoundError):
+                (self.directory / "scans").rename(self.directory / FORMAT_2_SCANS)
+            upgraded = saved | {"format": FORMAT, VERSION_KEY: __version__}
+            return write_text(self._manifest_file, json.dumps(upgraded))
         if "format" in saved:
             raise UsageError(
                 f"{self.directory}: has the format of vidstyle {saved.get(VERSION_KEY)}; "
@@ -217,15 +235,52 @@ class Workspace:
             return False
 
         def is_outdated(path: Path) -> bool:
-            start = _NAME_START.match(path.relative_to(self.directory).parts[:2][-1])
-            is_current = path in (self._manifest_file, self.edit_file) or (
-                start and start[0] in names
-            )
-            return self._is_content(path) and not is_current
+            part, key = self._identify(path)
+            is_lasting = part in ("job.json", "edit.npz", CUTS_NAME, FORMAT_2_SCANS, _REPLACED)
+            return self._is_content(path) and not is_lasting and key not in names
 
         self.check_ownership()  # hours may have passed since the last check
+        if layout.is_kept:
+            with translate_disk_errors(self.directory):
+                self._set_aside(layout, is_outdated)
         delete_own_paths(self.directory, is_outdated, delete_spent_file)
         return True
+
+    def _set_aside(self, layout: Layout, is_outdated: Callable[[Path], bool]) -> None:
+        """Moves the files of outdated shots aside, in place of those of the version before."""
+        replaced = self.directory / _REPLACED
+        if layout.is_new_version:
+            delete_own_paths(
+                self.directory, lambda x: x.is_relative_to(replaced), delete_spent_file
+            )
+            self.write_layout(layout.model_copy(update={"is_new_version": False}))
+        for path in filter(is_outdated, list_own_paths(self.directory)):
+            part, key = self._identify(path)
+            if key and part in _SHOT_DIRECTORIES:
+                with suppress(PermissionError):  # another program has the file open
+                    move_file(path, replaced / path.relative_to(self.directory))
+
+    def list_replaced(self) -> set[str]:
+        """Returns the keys of the shots and tracked masks that the last version has replaced."""
+        directories = (self.directory / _REPLACED / part for part in _SHOT_DIRECTORIES)
+        return {name[:16] for directory in directories for name in list_names(directory)}
+
+    def restore(self, keys: set[str]) -> None:
+        """Brings back the replaced files with these keys."""
+        replaced = self.directory / _REPLACED
+        if keys.isdisjoint(self.list_replaced()):
+            return
+        with translate_disk_errors(self.directory):
+            for path in filter(lambda x: replaced in x.parents, list_own_paths(self.directory)):
+                target = self.directory / path.relative_to(replaced)
+                if self._identify(target)[1] in keys:
+                    move_file(path, target)
+
+    def _identify(self, path: Path) -> tuple[str, str]:
+        """Returns the first part of a path in the workspace, and its key or chunk name, if any."""
+        parts = path.relative_to(self.directory).parts
+        start = _NAME_START.match(parts[:2][-1])
+        return parts[0], start[0] if start else ""
 
     def _is_content(self, path: Path) -> bool:
         """Returns whether a path is neither the lock nor the file that names its owner."""

@@ -62,6 +62,13 @@ def write_text(path: Path, text: str) -> None:
         flush_to_disk(temporary)
 
 
+def move_file(file: Path, target: Path) -> None:
+    """Renames a file, if it exists, and creates the target's directory."""
+    if file.is_file():
+        target.parent.mkdir(parents=True, exist_ok=True)
+        file.replace(target)
+
+
 @contextmanager
 def translate_disk_errors(path: Path, action: str = "write to") -> Iterator[None]:
     """Re-raises lock timeouts and disk errors as WorkspaceError: "cannot `action` `path`"."""

@@ -1,4 +1,4 @@
-"""The saved frames, checkpoints and splits of a job's shots, addressed by the job's frame indices.
+"""The saved frames, proofs, checkpoints, splits and gaps of a job's shots, by frame index.
 
 A frame is *finished* if the frame is saved, or is in an encoded chunk. No other record of progress
 exists, so deleting a damaged file makes the job recompute the file. A file counts as damaged only
@@ -8,8 +8,10 @@ if its bytes were read and are wrong. A failed read stops the job.
 import json
 import re
 from bisect import bisect_right
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
+from contextlib import suppress
 from io import BytesIO
+from itertools import groupby
 from pathlib import Path
 from typing import Any
 
@@ -19,7 +21,7 @@ from PIL.PngImagePlugin import PngImageFile
 
 from vidstyle.errors import MediaError, WorkspaceError
 from vidstyle.media.images.files import write_with_opencv
-from vidstyle.paths import atomic_write, delete_spent_file, identify_file
+from vidstyle.paths import atomic_write, delete_file, delete_spent_file, identify_file
 from vidstyle.pipeline.workspace.directory import Workspace
 from vidstyle.pipeline.workspace.disk import (
     list_names,
@@ -30,10 +32,11 @@ from vidstyle.pipeline.workspace.disk import (
     write_text,
 )
 from vidstyle.pipeline.workspace.layout import Layout, StoredShot
-from vidstyle.types import ImageArray
+from vidstyle.pipeline.workspace.proofs import write_proof
+from vidstyle.types import Frame, ImageArray
 
-_NAME = re.compile(r"([0-9a-f]{16})-([0-9]{7})\.(png|npz)")
-"""Matches the name of a frame or a checkpoint: the shot's key, and the position in the shot."""
+_NAME = re.compile(r"([0-9a-f]{16})-([0-9]{7})\.(png|jpg|npz)")
+"""Matches the name of a frame, a proof or a checkpoint: the shot's key, and a position in it."""
 _PNG_OPTIONS = cv2.IMWRITE_PNG_COMPRESSION, 0, cv2.IMWRITE_PNG_FILTER, cv2.IMWRITE_PNG_FILTER_NONE
 """OpenCV's options for an uncompressed PNG. Compressing a stylized frame saves about a quarter of
 the space, and takes ten times as long."""
@@ -111,16 +114,11 @@ class FrameStore:
         with translate_disk_errors(path):
             _write_png(path, image)
 
-    def copy_frame(self, file: Path, index: int) -> None:
-        """Saves the file of another frame as this one, without taking its space twice."""
-        target = self.frame_file(index)
-        if identify_file(target) == identify_file(file):
-            return
-        with translate_disk_errors(target), atomic_write(target) as temporary:
-            try:
-                temporary.hardlink_to(file)
-            except OSError:  # such as on exFAT
-                file.copy(temporary)
+    def copy_frame(self, other: FrameStore, origin: int, index: int) -> None:
+        """Saves the frame `origin` of a store, with any proof, without taking its space twice."""
+        _link(other.frame_file(origin), self.frame_file(index))
+        if other.proof_file(origin).exists():
+            _link(other.proof_file(origin), self.proof_file(index))
 
     def read_frame(self, index: int) -> ImageArray:
         """Reads a saved frame, (H, W, 3). Raises UnreadableFrameError if missing or damaged."""
@@ -138,6 +136,32 @@ class FrameStore:
         if index not in self.layout.protected:
             delete_spent_file(self.frame_file(index))
 
+    def delete_shot(self, shot: StoredShot) -> None:
+        """Deletes a shot's frames and checkpoints, and its split."""
+        frames = self.saved_frames().intersection(shot.frames)
+        checkpoints = map(self.checkpoint_file, self.find_checkpoints(shot.frames))
+        with translate_disk_errors(self.directory):
+            for file in *map(self.frame_file, frames), *checkpoints, self._split_file(shot.first):
+                delete_file(file)
+
+    # Proofs -----------------------------------------------------------------------------------
+
+    def proof_file(self, index: int) -> Path:
+        """Returns the path of the proof of the frame with this index."""
+        return self._name_file("proofs", index, ".jpg")
+
+    def save_proof(self, frame: Frame) -> None:
+        """Saves an input frame as the proof of its stylized frame."""
+        write_proof(self.proof_file(frame.index), frame.rgb)
+
+    def list_unproven_frames(self) -> list[int]:
+        """Returns the saved frames that lack a proof, and were stylized from this job's input."""
+        unproven = self.saved_frames() - self._list_indices("proofs")
+        for shot_start in {self.shot_of(index).first for index in unproven}:
+            if (gaps := self.load_gaps(shot_start)) is not None:
+                unproven -= {*self.shot_of(shot_start).frames}.difference(*gaps)
+        return sorted(unproven)
+
     # Checkpoints ------------------------------------------------------------------------------
 
     def checkpoint_file(self, index: int) -> Path:
@@ -145,8 +169,9 @@ class FrameStore:
         return self._name_file("checkpoints", index, ".npz")
 
     def find_checkpoints(self, frames: range) -> list[int]:
-        """Returns the frame indices in `frames` that have a checkpoint, in ascending order."""
-        return sorted(index for index in self._list_indices("checkpoints") if index in frames)
+        """Returns the frame indices in `frames` that have a checkpoint, in their order."""
+        indices = filter(frames.__contains__, self._list_indices("checkpoints"))
+        return sorted(indices, key=frames.index)
 
     def load_checkpoint(self, frames: range) -> tuple[int, dict[str, Any]]:
         """Loads the last intact checkpoint among `frames`, and deletes damaged ones after it.
@@ -158,19 +183,19 @@ class FrameStore:
         for index in reversed(self.find_checkpoints(frames)):
             file = self.checkpoint_file(index)
             if arrays := read_arrays(file, "resuming from an earlier frame"):
-                return index + 1, arrays
+                return index + frames.step, arrays
         return frames.start, {}
 
-    def save_checkpoint(self, index: int, arrays: Mapping[str, Any], segment_start: int) -> None:
+    def save_checkpoint(self, index: int, arrays: Mapping[str, Any], segment: range) -> None:
         """Saves a keyframe's checkpoint. The keyframe and all earlier frames must be saved first.
 
         The checkpoint replaces the segment's earlier checkpoints in the same chunk. Each chunk thus
         keeps its last checkpoint, from which a damaged frame of the next chunk is recomputed.
         """
         write_arrays(self.checkpoint_file(index), arrays)
-        first = max(segment_start, self.chunk_of(index).start)
-        for earlier in self.find_checkpoints(range(first, index)):
-            self.delete_checkpoint(earlier)
+        for earlier in self.find_checkpoints(segment[: segment.index(index)]):
+            if earlier in self.chunk_of(index):
+                self.delete_checkpoint(earlier)
 
     def delete_checkpoint(self, index: int) -> None:
         """Deletes a checkpoint that this job no longer needs, unless it is another job's."""
@@ -201,6 +226,48 @@ class FrameStore:
 
     def _split_file(self, shot_start: int) -> Path:
         return self.directory / "splits" / f"{self.shot_of(shot_start).key}.json"
+
+    def load_gaps(self, shot_start: int, source: str | None = None) -> list[range] | None:
+        """Returns the gaps of a conformed shot, each in the order of its stylization, or else None.
+
+        Args:
+            source: if given, the shot counts as conformed only with this source in `save_gaps`.
+        """
+        file, frames = self._gaps_file(shot_start), self.shot_of(shot_start).frames
+        with suppress(ValueError, TypeError, RecursionError):
+            stored, gaps = json.loads(read_file(file))
+            if source in (None, stored):
+                return [frames[first:stop][:: -1 if back else 1] for first, stop, back in gaps]
+        return [] if source is None and file.exists() else None
+
+    def save_gaps(self, shot_start: int, missing: Collection[int], source: str = "") -> None:
+        """Records the frames that a conformed shot lacks, so that no interruption moves its gaps.
+
+        A gap at the head runs backwards from the first approved frame. Forwards, it would begin
+        with other strokes, which then morph into the approved ones.
+
+        Args:
+            source: a digest of the frames that the shot has inherited.
+        """
+        frames = self.shot_of(shot_start).frames
+        runs = groupby(range(len(frames)), lambda position: frames[position] in missing)
+        gaps = [[*run] for is_missing, run in runs if is_missing]
+        records = [(x[0], x[-1] + 1, x[0] == 0 and len(x) < len(frames)) for x in gaps]
+        with translate_disk_errors(self.directory):
+            write_text(self._gaps_file(shot_start), json.dumps([source, records]))
+
+    def _gaps_file(self, shot_start: int) -> Path:
+        return self.directory / "gaps" / f"{self.shot_of(shot_start).key}.json"
+
+
+def _link(file: Path, target: Path) -> None:
+    """Gives a file a second name, or else copies it."""
+    if identify_file(target) != identify_file(file):
+        with translate_disk_errors(target), atomic_write(target) as temporary:
+            try:
+                temporary.hardlink_to(file)
+            except OSError:  # such as on exFAT
+                file.copy(temporary)
 
 
 def _write_png(path: Path, image: ImageArray) -> None:

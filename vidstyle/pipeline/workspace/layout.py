@@ -74,6 +74,8 @@ class Layout(BaseModel):
     """Whether any job has had `--keep-workspace`, so that all frames stay."""
     is_trial: bool = False
     """Whether the job covers a range, in a workspace that is kept or holds other frames."""
+    is_new_version: bool = False
+    """Whether the job stylizes any frame. Its success then frees the shots that were replaced."""
     converted: frozenset[str] = frozenset()
     """The keys and chunk names of the files of format 1 that no job has reused yet."""
     aliases: dict[str, str] = {}
@@ -88,7 +90,10 @@ class Layout(BaseModel):
         """Returns the digest of the input frames of each shot."""
         return [shot.fingerprint.get(FRAMES_NAME) for shot in self.shots]
 
+    def list_keys(self) -> set[str]:
+        """Returns the keys of the job's shots and tracked masks."""
+        return {key for shot in self.shots for key in (shot.key, *shot.mask_keys)}
+
     def list_names(self) -> set[str]:
         """Returns the keys and chunk names with which the names of the job's files start."""
-        keys = {key for shot in self.shots for key in (shot.key, *shot.mask_keys)}
-        return {*keys, *self.scan_keys, *(name for *_, name in self.chunks)}
+        return {*self.list_keys(), *self.scan_keys, *(name for *_, name in self.chunks)}

@@ -9,9 +9,12 @@ from pathlib import Path
 from vidstyle.paths import delete_file, walk_tree
 
 _OWN_PATH = re.compile(
-    r"""job(-1)?\.json|edit\.npz|owner|lock|frames|scans|checkpoints|splits|paintings|chunks|masks
-    |frames/([0-9a-f]{16}-)?\d{7}\.png|(scans|checkpoints)/([0-9a-f]{16}-)?\d{7}\.npz
-    |splits/([0-9a-f]{16}|\d{7})\.json|masks/([0-9a-f]{16}|\d+)(\.npz|/frame_\d{6,}\.png)?
+    r"""job(-1)?\.json|(edit|cuts)\.npz|owner|lock|scans(-2)?|paintings|chunks|replaced
+    |scans(-2)?/([0-9a-f]{16}-)?\d{7}\.npz
+    |(replaced/)?(frames|proofs|checkpoints|splits|gaps|masks
+        |frames/([0-9a-f]{16}-)?\d{7}\.png|proofs/[0-9a-f]{16}-\d{7}\.jpg
+        |checkpoints/([0-9a-f]{16}-)?\d{7}\.npz|(splits|gaps)/([0-9a-f]{16}|\d{7})\.json
+        |masks/([0-9a-f]{16}|\d+)(\.npz|/frame_\d{6,}\.png)?)
     |chunks/(\d{7}-\d{7}(-[0-9a-f]{8}(-\d+)?)?\.\w+|moving|\.[0-9a-f]{6}(/.*)?)
     |paintings/(\d{7}\.png|origin)  # this line, and the names without a key, are of format 1
     |(.*/)?(\.DS_Store|Thumbs\.db|desktop\.ini)  # a file manager's notes on a directory""",

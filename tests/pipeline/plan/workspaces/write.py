@@ -26,8 +26,8 @@ CASES = {
     },
 }
 """Name of a workspace → its further arguments."""
-FORMATS = {"1.7.0": 1, "1.8.0": 2}
-"""The first release of each format → the format."""
+FORMATS = {"1.7.0": 1, "1.8.0": 2, "1.9.0": "2-with-edit"}
+"""Each release → its format."""
 
 
 class Interrupter(vidstyle.Progress):

@@ -1,0 +1,169 @@
+"""Checks the frames of a new edit against the approved ones, and saves those that are unchanged."""
+
+from collections.abc import Iterator
+from contextlib import closing
+from typing import NamedTuple
+
+import numpy as np
+
+from vidstyle.config.settings import Look
+from vidstyle.media.decoding.cursor import FrameCursor
+from vidstyle.pipeline.chunks.records import discard_chunks
+from vidstyle.pipeline.conform.positions import find_ancestors, is_cut_gradual
+from vidstyle.pipeline.conform.verification import find_unchanged_frames
+from vidstyle.pipeline.job.preparation import PreparedJob
+from vidstyle.pipeline.plan.approval import Edit
+from vidstyle.pipeline.plan.fingerprint import list_frame_inputs, list_look_changes, stays_as_filmed
+from vidstyle.pipeline.plan.recognition import Indices, list_spans
+from vidstyle.pipeline.workspace.frame_store import FrameStore
+from vidstyle.pipeline.workspace.layout import StoredShot, make_key
+from vidstyle.pipeline.workspace.proofs import read_proof
+from vidstyle.progress import Progress
+from vidstyle.shots.scan import ShotScan
+from vidstyle.types import BoolMask, ImageUint8
+
+
+class ConformedShot(NamedTuple):
+    """A shot of the new edit, or one that it no longer has. Frames count from the input's start."""
+
+    was: range | None
+    """The old frames that are reused, or else all frames of the old shot. None for a new shot."""
+    now: range | None
+    """The shot's frames in the new edit, or None if the shot is gone or joined."""
+    status: str
+    """What the next job has to stylize, or "kept", "gone", or "joined" if it is part of another."""
+
+
+class FrameReuse:
+    """Gives the approved frames of an old edit the keys of a new one.
+
+    Args:
+        before: the store of the old edit.
+        owners: the old shot that each new frame shows.
+    """
+
+    def __init__(
+        self, job: PreparedJob, before: FrameStore, old: Edit, new: Edit, owners: Indices
+    ) -> None:
+        self._job, self._old, self._new, self._owners = job, old, new, owners
+        self._before, self._after = before, FrameStore(before.directory, new.layout)
+        self._saved = before.saved_frames()
+        self._has_same_masks = new.masks_key == old.masks_key != ""
+        self._cursor = FrameCursor(job.open_sources()[0].frames_ahead)
+
+    def run(self, scans: list[ShotScan], progress: Progress) -> list[ConformedShot]:
+        """Saves all reusable frames. Returns the new shots, and then the old ones without heir."""
+        old, new, shots = self._old, self._new, self._after.layout.shots
+        recognizer, looks = old.create_recognizer(), self._job.list_looks()
+        ancestors, rows = find_ancestors(old, new, self._owners), []
+        used = np.full(len(new.cells), -1)
+        with closing(self._cursor):
+            for shot, scan, ancestor in zip(shots, scans, ancestors, strict=True):
+                origins = recognizer.find_frames(new.cells[shot.frames], self._owners[shot.frames])
+                status = "new"
+                if ancestor:
+                    origins, status = self._judge(shot, scan, ancestor, origins, looks, progress)
+                    used[shot.frames] = origins
+                if shot.first and self._switches_in_dissolve(shot, used):
+                    status += "; the look switches at once within a dissolve"
+                was = self._locate_old(ancestor, used[shot.frames]) if ancestor else None
+                rows.append(ConformedShot(was, _locate(new, shot.frames), status))
+        for shot in (shot for shot in self._before.layout.shots if shot not in ancestors):
+            status = "joined" if np.isin(used, shot.frames).any() else "gone"
+            rows.append(ConformedShot(self._locate_old(shot, used), None, status))
+        return rows
+
+    def _judge(
+        self,
+        shot: StoredShot,
+        scan: ShotScan,
+        ancestor: StoredShot,
+        origins: Indices,
+        looks: list[Look],
+        progress: Progress,
+    ) -> tuple[Indices, str]:
+        """Saves a shot's reusable frames. Returns their old indices, and the shot's status."""
+        look, none = looks[shot.look], np.full(shot.count, -1)
+        twin = next((x for x in self._before.layout.shots if x.key == shot.key), None)
+        if twin and self._saved.issuperset(twin.frames):  # after a lossless export
+            return np.array(twin.frames), "kept"
+
+        def list_changes(other: StoredShot) -> set[str]:
+            return list_look_changes(shot, other, look, self._has_same_masks)
+
+        if changes := list_changes(ancestor):
+            return none, f"changed: {', '.join(sorted(changes))}"
+        if self._saved.isdisjoint(ancestor.frames):
+            return none, "its frames were deleted"
+        owners = self._owners[shot.frames]
+        for owner in {*owners.tolist()} - {-1}:
+            if list_changes(self._before.layout.shots[owner]):
+                origins[owners == owner] = -1
+        origins[~np.isin(origins, [*self._saved])] = -1
+        if stays_as_filmed(shot.fingerprint):
+            self._save(shot, none, np.full(shot.count, True))
+            return origins, "kept"
+
+        origins[~self._verify(shot, origins, progress)] = -1
+        is_copied = scan.opacity == 0  # a job would not stylize these frames
+        count = np.sum((origins < 0) & ~is_copied)
+        if count and count == np.sum(~is_copied):
+            return none, "all frames are new, changed or retimed"
+        text = f"{count} frames are new or changed" if count > 1 else "1 frame is new or changed"
+        inputs = list_frame_inputs(shot, look, self._has_same_masks)
+        if inputs and origins.tolist() != [*ancestor.frames]:
+            return none, f"changed: the frames under {', '.join(inputs)}"
+        if count and look.settings.video_mode.is_published and look.settings.temporal_weight:
+            return none, f"{text}, and the published method needs the whole shot"
+        self._save(shot, origins, is_copied)
+        return origins, f"kept, but {text}" if count else "kept"
+
+    def _verify(self, shot: StoredShot, origins: Indices, progress: Progress) -> BoolMask:
+        """Returns which frames of a shot equal the proofs of the old frames `origins`."""
+
+        def read_pairs() -> Iterator[tuple[ImageUint8 | None, ImageUint8]]:
+            for frame, origin in zip(self._cursor.read(shot.frames), origins, strict=True):
+                progress.stage(f"checking frame {self._new.numbers[frame.index]}")
+                proof = read_proof(self._before.proof_file(origin)) if origin >= 0 else None
+                yield proof, frame.rgb
+
+        return find_unchanged_frames(read_pairs()) if origins.max() >= 0 else origins >= 0
+
+    def _save(self, shot: StoredShot, origins: Indices, is_copied: BoolMask) -> None:
+        """Saves the old frames `origins` as a shot's own, and records the rest as its gaps.
+
+        Args:
+            is_copied: the frames that are saved as filmed if they have no old frame.
+        """
+        before, after = self._before, self._after
+        # A gap includes the black frames beside it, since those have no strokes to go on from.
+        is_new, is_open = (origins < 0) & ~is_copied, (origins < 0) | is_copied
+        missing = {shot.first + n for x in list_spans(is_open) if is_new[x].any() for n in x}
+        source = make_key([before.frame_file(x).name if x >= 0 else "" for x in origins])
+        if after.load_gaps(shot.first, source) is None:  # a job may have begun with other strokes
+            discard_chunks(after.workspace.chunk_directory, {shot.key})
+            after.delete_shot(shot)
+            after.save_gaps(shot.first, missing, source)
+        for index, origin in zip(shot.frames, origins.tolist(), strict=True):
+            if origin >= 0:
+                after.copy_frame(before, origin, index)
+            elif index not in missing:
+                (frame,) = self._cursor.read(range(index, index + 1))
+                after.save_proof(frame)
+                after.save_frame(index, frame.image)
+
+    def _switches_in_dissolve(self, shot: StoredShot, used: Indices) -> bool:
+        """Returns whether a shot has another look than the shot before, amid new frames."""
+        looks, earlier = self._job.list_looks(), self._after.shot_of(shot.first - 1)
+        is_new = used[shot.first - 1 : shot.first + 1].max() < 0
+        is_switch = looks[earlier.look] != looks[shot.look]
+        return bool(is_switch and is_new and is_cut_gradual(self._new.cells, shot.first))
+
+    def _locate_old(self, shot: StoredShot, used: Indices) -> range:
+        """Returns the numbers of an old shot's frames that are used, or else of all its frames."""
+        own = used[np.isin(used, shot.frames)]
+        return _locate(self._old, range(own.min(), own.max() + 1) if len(own) else shot.frames)
+
+
+def _locate(edit: Edit, frames: range) -> range:
+    return range(edit.numbers[frames[0]], edit.numbers[frames[-1]] + 1)

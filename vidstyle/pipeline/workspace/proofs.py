@@ -1,0 +1,44 @@
+"""A proof is a small JPEG of the input frame from which a stylized frame was made.
+
+`--conform` reuses a stylized frame only for an input frame that equals its proof. The proof then
+goes with the stylized frame. A proof from each new export would let small changes add up.
+"""
+
+from contextlib import suppress
+from io import BytesIO
+from pathlib import Path
+
+import numpy as np
+from PIL import Image
+from PIL.JpegImagePlugin import JpegImageFile
+
+from vidstyle.ops.resize import shrink
+from vidstyle.paths import atomic_write
+from vidstyle.pipeline.workspace.disk import read_file, translate_disk_errors
+from vidstyle.types import ImageUint8
+
+_MAX_SIDE_PX = 960
+"""Longest side of a proof, in pixels."""
+_JPEG_QUALITY = 90
+"""Quality of a proof, whose errors are then smaller than those of an ordinary export."""
+
+
+def shrink_to_proof(image: ImageUint8) -> ImageUint8:
+    """Returns an input frame at the size of its proof."""
+    return shrink(image, _MAX_SIDE_PX, "area", min_side=1)
+
+
+def write_proof(file: Path, image: ImageUint8) -> None:
+    """Writes the proof of an input frame, (H, W, 3)."""
+    with translate_disk_errors(file), atomic_write(file) as temporary:
+        Image.fromarray(shrink_to_proof(image)).save(temporary, quality=_JPEG_QUALITY)
+
+
+def read_proof(file: Path) -> ImageUint8 | None:
+    """Returns a proof, (h, w, 3), or None if its file is missing or damaged."""
+    data = read_file(file)
+    with suppress(OSError, SyntaxError):
+        image = JpegImageFile(BytesIO(data))
+        if max(image.size) <= _MAX_SIDE_PX:
+            return np.asarray(image.convert("RGB"))
+    return None

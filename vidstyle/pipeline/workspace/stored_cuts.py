@@ -1,0 +1,53 @@
+"""The cuts of each input of a workspace. A later version keeps them, and so reuses the shots."""
+
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from vidstyle.pipeline.workspace.checkpoints import from_arrays, to_arrays
+from vidstyle.pipeline.workspace.disk import read_arrays, write_arrays
+
+CUTS_NAME = "cuts.npz"
+"""Name of the file with all records, oldest first."""
+
+
+class StoredCuts(NamedTuple):
+    """The shots of one search for cuts. Frames count from the start of the input."""
+
+    input_key: str
+    """Digest of the input's files."""
+    numbers: np.ndarray[Any, Any]
+    """The frames that were searched."""
+    named: list[int]
+    """The frame after each cut that the user has named."""
+    starts: list[int]
+    """The first frame of each shot."""
+
+
+def find_cuts(
+    directory: Path, input_key: str, numbers: Sequence[int], named: Sequence[int]
+) -> list[int]:
+    """Returns `StoredCuts.starts` of the first search that covers some frames, or no starts.
+
+    A search does not count if one of its named cuts has been taken back.
+    """
+    for record in _read_records(directory):
+        is_alike = record.input_key == input_key and {*record.named} <= {*named}
+        if is_alike and np.isin(numbers, record.numbers).all():
+            return record.starts
+    return []
+
+
+def add_cuts(directory: Path, record: StoredCuts) -> None:
+    """Adds a search to those of a locked workspace."""
+    write_arrays(directory / CUTS_NAME, to_arrays((*_read_records(directory), record)))
+
+
+def _read_records(directory: Path) -> list[StoredCuts]:
+    with suppress(ValueError, KeyError, TypeError, AttributeError):
+        arrays = read_arrays(directory / CUTS_NAME, "searching for cuts again")
+        return from_arrays(list[StoredCuts], arrays) or []
+    return []
