@@ -88,6 +88,14 @@ def test_job_that_began_without_the_step_leaves_no_strokes(reference, directory)
     np.testing.assert_array_equal(run(directory, "long.mkv")[0], reference[2])
 
 
+def test_step_back_to_an_earlier_edit_keeps_all_its_frames(reference, tmp_path):
+    directory = Path(shutil.copytree(reference[0].with_name("longer"), tmp_path / "copy"))
+    conform(directory / "short.mkv", directory / "style.png", directory / "out.mkv", **SETTINGS)
+    assert not run(directory, "short.mkv")[1]
+    conform_longer(directory)
+    assert not run(directory, "long.mkv")[1]
+
+
 def test_damaged_approved_frame_is_a_gap(reference, directory):
     FrameStore(directory / "out.mkv.vidstyle").frame_file(1).write_bytes(b"damaged")
     conform_longer(directory)

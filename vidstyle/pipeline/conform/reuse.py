@@ -1,7 +1,9 @@
 """Checks the frames of a new edit against the approved ones, and saves those that are unchanged."""
 
+import filecmp
 from collections.abc import Iterator
 from contextlib import closing
+from pathlib import Path
 from typing import NamedTuple
 
 import numpy as np
@@ -31,7 +33,8 @@ class ConformedShot(NamedTuple):
     now: range | None
     """The shot's frames in the new edit, or None if the shot is gone or joined."""
     status: str
-    """What the next job has to stylize, or "kept", "gone", or "joined" if it is part of another."""
+    """Is "kept", "kept, but …" with the number of frames to stylize, or why all will be stylized. An
+    old shot is "gone", or "joined" if it is part of another. A note on a dissolve may follow."""
 
 
 class FrameReuse:
@@ -95,6 +98,8 @@ class FrameReuse:
             return none, f"changed: {', '.join(sorted(changes))}"
         if self._saved.isdisjoint(ancestor.frames):
             return none, "its frames were deleted"
+        if not any(self._before.proof_file(index).exists() for index in ancestor.frames):
+            return none, "its proofs were deleted"
         owners = self._owners[shot.frames]
         for owner in {*owners.tolist()} - {-1}:
             if list_changes(self._before.layout.shots[owner]):
@@ -105,6 +110,8 @@ class FrameReuse:
             return origins, "kept"
 
         origins[~self._verify(shot, origins, progress)] = -1
+        if self._has_all_frames(shot, origins):
+            return origins, "kept"
         is_copied = scan.opacity == 0  # a job would not stylize these frames
         count = np.sum((origins < 0) & ~is_copied)
         if count and count == np.sum(~is_copied):
@@ -128,6 +135,14 @@ class FrameReuse:
                 yield proof, frame.rgb
 
         return find_unchanged_frames(read_pairs()) if origins.max() >= 0 else origins >= 0
+
+    def _has_all_frames(self, shot: StoredShot, origins: Indices) -> bool:
+        """Returns whether a shot is complete, with the approved strokes, as in an earlier edit."""
+        files = [*map(self._after.frame_file, shot.frames)]
+        pairs = zip(files, origins.tolist(), strict=True)
+        return all(map(Path.exists, files)) and all(
+            filecmp.cmp(file, self._before.frame_file(x)) for file, x in pairs if x >= 0
+        )
 
     def _save(self, shot: StoredShot, origins: Indices, is_copied: BoolMask) -> None:
         """Saves the old frames `origins` as a shot's own, and records the rest as its gaps.

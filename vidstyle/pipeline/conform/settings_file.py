@@ -92,9 +92,10 @@ def _move_positions(text: str, moves: Moves) -> str:
 def _find_comments(lines: list[str], heading: int) -> int:
     """Returns the first line of the comments above a heading that belong to its entry.
 
-    Comments that directly follow something else, and end with a blank line, belong to that.
+    Comments that directly follow something else, and end with a blank line, belong to that. So do
+    settings that are commented out.
     """
     first = heading
-    while first and lines[first - 1].lstrip()[:1] in ("", "#"):
+    while first and re.match(r"\s*(#(?!\s*\w+\s*=)|$)", lines[first - 1]):
         first -= 1
     return next((number for number in range(first, heading) if lines[number].isspace()), first)

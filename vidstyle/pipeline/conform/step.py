@@ -95,7 +95,10 @@ def conform(
         plain = job.override(shots=(), cuts=("none",) * ("none" in job.settings.cuts))
         _, new = describe(plain)
         if (new.input_key, new.selection) == (old.input_key, old.selection):
-            raise UsageError(f"--conform: the last job was for {job.source}; pass the new edit")
+            raise UsageError(
+                f"--conform: the last job was for {job.source}; pass the new edit, "
+                "or first take that job back by running the old edit's command again"
+            )
         check_positions(job.settings, old)
         is_same = partial(_is_unchanged, prepare_job(plain).open_sources()[0], before)
         shots = [shot.frames for shot in new.layout.shots]

@@ -179,6 +179,8 @@ def _summarize(store: FrameStore, earlier: Layout) -> str:
     count, total = len(layout.shots), layout.shots[-1].frames.stop
     text = f"Reusing {count - len(others)} of {count} shot{'s' * (count > 1)}"
     text += f" ({len(finished)} of {total} frames)"
+    if any(store.load_gaps(shot.first) for shot in others):
+        return f"Reusing {len(finished)} of {total} frames; the rest is new or changed."
     restarted = (shot for shot in others if shot.first not in finished)
     changes = {name for shot in restarted for name in _list_changes(shot, layout, earlier)}
     if changes:

@@ -155,7 +155,10 @@ class FrameStore:
         write_proof(self.proof_file(frame.index), frame.rgb)
 
     def list_unproven_frames(self) -> list[int]:
-        """Returns the saved frames that lack a proof, and were stylized from this job's input."""
+        """Returns the saved frames that lack a proof, and were stylized from this job's input.
+
+        The frames that a conformed shot has inherited stem from an earlier input.
+        """
         unproven = self.saved_frames() - self._list_indices("proofs")
         for shot_start in {self.shot_of(index).first for index in unproven}:
             if (gaps := self.load_gaps(shot_start)) is not None:
