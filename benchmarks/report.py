@@ -64,9 +64,9 @@ healthy CPU, and TF32 adds up to 0.2 on an H200."""
 @contextmanager
 def disable_tf32() -> Iterator[None]:
     """Makes NVIDIA cards compute in full float32, like the CPU that has made the golden files."""
-    from vidstyle.device import CUDA_FLAGS
+    from vidstyle.device import BACKEND_FLAGS
 
-    with patch.dict(CUDA_FLAGS, {"cudnn.conv.fp32_precision": "ieee"}):
+    with patch.dict(BACKEND_FLAGS, {"cudnn.conv.fp32_precision": "ieee"}):
         yield
 
 

@@ -3,6 +3,9 @@
 Tensors on the "fake" device keep their values on the CPU but, as on a GPU, cannot be mixed with CPU
 tensors. The device also has the known faults of CUDA or MPS, as of PyTorch 2.14. Issue numbers
 refer to pytorch/pytorch.
+
+Only the thread that has entered `simulate` can use the device. On CUDA, a download into pinned
+memory holds garbage until the thread has waited for it.
 """
 
 import threading
@@ -10,13 +13,14 @@ from collections import Counter
 from contextlib import contextmanager
 from types import SimpleNamespace
 
+import numpy as np
 import pytest
 import torch
 from torch.utils._python_dispatch import TorchDispatchMode, _get_current_dispatch_mode
-from torch.utils._pytree import tree_iter, tree_map
+from torch.utils._pytree import tree_iter
 from torch.utils.backend_registration import _setup_privateuseone_for_python_backend
 
-from vidstyle.ops import replay
+from vidstyle.ops import convert, replay
 
 aten = torch.ops.aten
 _setup_privateuseone_for_python_backend("fake")
@@ -49,6 +53,7 @@ READS = {
     aten.masked_select.default,
     aten.nonzero.default,
 }
+INDEXING = {aten.index.Tensor, aten.index_put.default, aten.index_put_.default}
 BROKEN_DTYPES_ON_MPS = {torch.float64, torch.uint16}  # issue 176296
 
 
@@ -84,6 +89,29 @@ class FakeDevice(TorchDispatchMode):
         self.convolution_shapes = set()
         self.generator = torch.Generator().manual_seed(0)
         self.recording = None
+        self.reserved_bytes = 0
+        self.downloads = []
+        """The target and the values of each download that has not been waited for."""
+
+    def on_operator(self, operator, args, kwargs, result):
+        """Is called after each operator of the device, for `benchmarks.gpu_cost`."""
+
+    def on_wait(self):
+        """Is called whenever the CPU waits for the device, for `benchmarks.gpu_cost`."""
+
+    def wait(self, downloads=None):
+        """Completes some downloads, or else all."""
+        self.counts["waits"] += 1
+        self.on_wait()
+        for pending in self.downloads if downloads is None else downloads:
+            if pending:
+                np.copyto(*pending)
+                pending.clear()
+        self.downloads = [*filter(None, self.downloads)]
+
+    def record_event(self):
+        downloads = [*self.downloads]
+        return SimpleNamespace(synchronize=lambda: self.wait(downloads))
 
     @classmethod
     def _should_skip_dynamo(cls):
@@ -93,11 +121,16 @@ class FakeDevice(TorchDispatchMode):
         if operator is torch.ops.prim.device.default:
             return FAKE
         kwargs = kwargs or {}
-        tensors = [value for value in tree_iter((args, kwargs)) if isinstance(value, torch.Tensor)]
+        operands = args, kwargs
+        tensors = []
+        map_operands(
+            lambda value: isinstance(value, torch.Tensor) and tensors.append(value), operands
+        )
         wrappers = {
             id(tensor.values): tensor for tensor in tensors if isinstance(tensor, FakeTensor)
         }
         is_copy = operator in (aten.copy_.default, aten._to_copy.default)
+        is_queued = False
         if wrappers and not is_copy:
             cpu_tensors = [
                 tensor for tensor in tensors if not isinstance(tensor, FakeTensor) and tensor.dim()
@@ -116,6 +149,10 @@ class FakeDevice(TorchDispatchMode):
             self.counts["reads"] += is_from_device and not is_fake
             self.counts["uploads"] += is_fake and not is_from_device
             transfers = is_fake != is_from_device
+            # Only a copy from or to pinned memory can leave the CPU free.
+            is_queued = transfers and (kwargs.get("non_blocking") or args[2:] == (True,))
+            if is_fake or operator is aten.copy_.default:  # or else torch pins the result
+                is_queued = is_queued and is_pinned(tensors[-1] if is_fake else tensors[0])
         elif transfers := bool(wrappers) and reads(operator, args):
             self.counts["reads"] += 1
         elif wrappers and operator is aten.mm.default:
@@ -123,7 +160,9 @@ class FakeDevice(TorchDispatchMode):
         elif wrappers and operator is aten.convolution.default:
             self.convolution_shapes.add((args[0].shape, args[1].shape))
         assert self.recording is None or not transfers, f"{operator} cannot be replayed"
-        args, kwargs = tree_map(unwrap, (args, kwargs))
+        if transfers and not is_queued:
+            self.wait()
+        args, kwargs = map_operands(unwrap, operands)
 
         def wrap(value):
             if not is_fake or not isinstance(value, torch.Tensor):
@@ -142,7 +181,40 @@ class FakeDevice(TorchDispatchMode):
             result *= 1 + 1e-7 * torch.randn(result.shape, generator=self.generator)
         if is_fake and self.recording is not None and torch.Tag.inplace_view not in operator.tags:
             self.recording.append((operator, args, kwargs, result))
-        return tree_map(wrap, result)
+        if is_queued and not is_fake:
+            self.downloads.append([result.numpy(), result.numpy().copy()])
+            result.numpy().fill(113)
+        result = map_operands(wrap, result)
+        if wrappers or is_fake:
+            self.on_operator(operator, *operands, result)
+        return result
+
+
+def map_operands(function, value):
+    """Like `tree_map`, which takes longer than most operators."""
+    if isinstance(value, tuple | list):
+        return type(value)([map_operands(function, item) for item in value])
+    if isinstance(value, dict):
+        return {name: map_operands(function, item) for name, item in value.items()}
+    return function(value)
+
+
+def pin(tensor):
+    tensor.untyped_storage().is_fake_pinned = True
+    return tensor
+
+
+def is_pinned(tensor):
+    return not isinstance(tensor, FakeTensor) and hasattr(
+        tensor.untyped_storage(), "is_fake_pinned"
+    )
+
+
+def overwrite(old, new):
+    """Writes a result of a replay into the memory of the recorded result."""
+    if old is not None and old.data_ptr() != new.data_ptr():
+        index = tuple(slice(None if stride else 1) for stride in old.stride())
+        old.detach()[index] = new.detach().reshape(old.shape)[index]
 
 
 def unwrap(value):
@@ -152,7 +224,7 @@ def unwrap(value):
 
 
 def reads(operator, args):
-    if operator is aten.index.Tensor:
+    if operator in INDEXING:
         return any(index is not None and index.dtype == torch.bool for index in args[1])
     return operator in READS
 
@@ -196,6 +268,10 @@ def record(graph, call):
     finally:
         device.recording = None
     assert not all(operator.is_view for operator, *_ in operations), "torch warns of an empty graph"
+    assert torch.cuda.get_allocator_backend() == "native", "freeing the results would abort"
+    # The graph's pool grows by at least its largest intermediate result.
+    results = (x for *_, result in operations for x in tree_iter(result) if x is not None)
+    device.reserved_bytes += max(result.nbytes for result in results)
 
     def run_again():
         device.counts["replays"] += 1
@@ -203,16 +279,15 @@ def record(graph, call):
             for operator, args, kwargs, result in operations:
                 again = operator(*args, **kwargs)
                 for old, new in zip(tree_iter(result), tree_iter(again), strict=True):
-                    if old is not None and old.data_ptr() != new.data_ptr():
-                        old.copy_(new.reshape(old.shape))
+                    overwrite(old, new)
 
     graph._graph = SimpleNamespace(replay=run_again)
     return outputs
 
 
 @contextmanager
-def simulate(backend):
-    """Makes the device "fake" available to all threads, and yields the calling thread's."""
+def simulate(backend, allows_threads=False):
+    """Makes the device "fake" available to the calling thread, and yields it."""
     device = FakeDevice(backend)
 
     def run_on_device(thread, run=threading.Thread.run):
@@ -225,16 +300,21 @@ def simulate(backend):
 
     with pytest.MonkeyPatch.context() as patch, device:
         if backend == "cuda":
-            patch.setattr(threading.Thread, "run", run_on_device)
+            patch.setattr(torch.Tensor, "pin_memory", lambda tensor: pin(tensor.clone()))
+            patch.setattr(torch.cuda, "current_stream", lambda _: _get_current_dispatch_mode())
+            patch.setattr(torch.cuda, "synchronize", lambda _: _get_current_dispatch_mode().wait())
             patch.setattr(torch.cuda, "mem_get_info", lambda _: (5e9, 6e9))
             patch.setattr(replay._Graph, "_record", record)
-            patch.setattr(replay, "_is_cuda", lambda tensor: isinstance(tensor, FakeTensor))
-        else:  # any use of the device by another thread fails
-            for module in "engine", "temporal.context":
-                patch.setattr(f"vidstyle.{module}.supports_threads", lambda device: device != FAKE)
+            patch.setattr(torch.cuda, "memory_reserved", lambda _: device.reserved_bytes)
+            patch.setattr(torch.cuda, "graph_pool_handle", object)
+            patch.setattr(torch.cuda, "get_allocator_backend", lambda: "native")
+            patch.setattr(torch.cuda, "is_current_stream_capturing", lambda: False)
+            patch.setattr(convert, "CUDA_DEVICE_TYPES", {FAKE.type}, raising=False)
+        if allows_threads:  # for 1.9.0
+            patch.setattr(replay, "_is_cuda", lambda x: isinstance(x, FakeTensor), raising=False)
+            patch.setattr(threading.Thread, "run", run_on_device)
         torch._C._set_only_lift_cpu_tensors(True)
         try:
             yield device
         finally:
             torch._C._set_only_lift_cpu_tensors(False)
-            replay.free_graphs()

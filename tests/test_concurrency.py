@@ -2,20 +2,22 @@
 
 import threading
 import time
+import weakref
 from contextlib import closing
 from itertools import count
 
 import pytest
 
 from vidstyle import concurrency
-from vidstyle.concurrency import TaskQueue, parallel_map, thread_count
+from vidstyle.concurrency import TaskQueue, parallel_map, take_ahead, thread_count
 
 THREADS = 3
 
 
 @pytest.fixture(autouse=True)
 def no_thread_is_left_behind(monkeypatch):
-    monkeypatch.setattr(concurrency, "thread_count", lambda: THREADS)
+    monkeypatch.setenv("OMP_NUM_THREADS", str(THREADS))
+    monkeypatch.setattr(concurrency, "count_machine_cores", lambda: THREADS)
     before = set(threading.enumerate())
     yield
     assert set(threading.enumerate()) <= before
@@ -54,13 +56,30 @@ def test_consumer_can_stop_an_endless_producer():
 
 def test_leaving_a_queue_cancels_tasks_that_have_not_started():
     is_cancelled = threading.Event()
-    with TaskQueue(1) as tasks:
+    with TaskQueue() as tasks:
         running = tasks.submit(is_cancelled.wait, 60)
         while not running.running():
             time.sleep(0.001)
-        waiting = tasks.submit(int)
+        waiting = tasks.submit(int, after=running)
         waiting.add_done_callback(lambda _: is_cancelled.set())
     assert waiting.cancelled()
+
+
+def test_chained_maps_keep_their_order_on_a_single_worker(monkeypatch):
+    monkeypatch.setenv("OMP_NUM_THREADS", "1")
+    seen = []
+    with TaskQueue() as tasks:
+        squares = tasks.map(lambda item: item**2, range(9))
+        recorded = tasks.map(lambda item: seen.append(item) or item, squares, in_order=True)
+        assert [*take_ahead(tasks.map(str, recorded), 4)] == [str(n**2) for n in range(9)]
+    assert seen == sorted(seen)
+
+
+def test_map_holds_no_result_that_has_been_taken():
+    results = parallel_map(lambda _: threading.Event(), range(99), 2, is_lane=True, in_order=True)
+    with closing(results):
+        taken = [weakref.ref(next(results)) for _ in range(20)]
+        assert not any(reference() for reference in taken[:-3])
 
 
 def test_thread_count_is_limited_by_omp_num_threads(monkeypatch):
@@ -72,7 +91,7 @@ def test_thread_count_is_limited_by_omp_num_threads(monkeypatch):
 
 
 @pytest.mark.parametrize(("cores", "threads"), [(3, 3), (4, 4), (5, 5), (8, 8), (9, 8), (64, 8)])
-def test_pools_stop_growing_at_eight_cores(cores, threads, monkeypatch):
+def test_maps_stop_growing_at_eight_cores(cores, threads, monkeypatch):
     monkeypatch.delenv("OMP_NUM_THREADS")
-    monkeypatch.setattr("os.process_cpu_count", lambda: cores)
+    monkeypatch.setattr(concurrency, "count_machine_cores", lambda: cores)
     assert thread_count() == threads

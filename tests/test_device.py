@@ -4,8 +4,11 @@ The CPU's results to compare with come from torch's kernels too. `tests/ops/test
 compares those with OpenCV's.
 """
 
+import re
+import subprocess
 import sys
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from fractions import Fraction
 from functools import cache
 from operator import attrgetter
@@ -28,11 +31,10 @@ from vidstyle import Stylizer, stylize
 from vidstyle.blocks import gram, non_occlusion_mask, warp
 from vidstyle.config.settings import Settings
 from vidstyle.device import (
-    CUDA_FLAGS,
+    BACKEND_FLAGS,
     _choose_working_device,
     default_torch_state,
     resolve_device,
-    supports_threads,
 )
 from vidstyle.engine import Engine
 from vidstyle.media.images.files import read_image
@@ -40,14 +42,15 @@ from vidstyle.networks import weights
 from vidstyle.nst import optimizers
 from vidstyle.ops.assignment import assign_patches
 from vidstyle.ops.filters import box_blur
-from vidstyle.ops.replay import free_graphs
 from vidstyle.ops.resize import resize
 from vidstyle.ops.sinkhorn import SinkhornTransport
 from vidstyle.pipeline.workspace.checkpoints import from_arrays, to_arrays
+from vidstyle.shots.normalization import NormalizedFrame
 from vidstyle.subjects.captions import CaptionHistory
 from vidstyle.synthesis.patches import PatchSearch
-from vidstyle.temporal import propagation
+from vidstyle.temporal import motion, propagation
 from vidstyle.temporal.driver import Checkpoint, SegmentBounds
+from vidstyle.temporal.intervals import Interval
 from vidstyle.types import Frame, to_float
 
 load_for_torch_kernels = cache(weights._load_file.__wrapped__)
@@ -271,12 +274,13 @@ def test_frame_between_keyframes_has_few_transfers_and_no_new_shapes(simulator):
         next(results)
     counts = simulator.counts.copy()
     results.close()
-    assert 0 < counts["reads"] <= 5 * 8
-    assert 0 < counts["uploads"] <= 5 * 20
+    assert 0 < counts["reads"] <= 5 * 3
+    assert 0 < counts["uploads"] <= 5 * 9
     assert simulator.convolution_shapes == shapes
     if simulator.backend == "cuda":
-        assert counts["replays"] >= 5 * 10
-        assert counts["operators"] <= 5 * 600
+        assert 0 < counts["replays"] <= 5 * 7
+        assert counts["waits"] <= 5 * 3
+        assert counts["operators"] <= 5 * 150
 
 
 def film_portrait(count):
@@ -293,9 +297,8 @@ def test_cuda_gives_the_same_bytes_without_replays_and_after_resuming(loss, monk
     with simulate("cuda") as device:
         engine = make_engine(device="fake", working_size=32, keyframe_interval=2, style_loss=loss)
         results = [*engine.stylize_shot(frames, runs_ahead=True)]
-        assert device.counts["replays"] > 50
-        monkeypatch.setattr("vidstyle.ops.replay._CALLS_BEFORE_REPLAY", -1)
-        free_graphs()
+        assert device.counts["replays"] > 25
+        engine._graphs.give_up()
         arrays = {name: np.array(x) for name, x in to_arrays(results[2].checkpoint).items()}
         bounds = SegmentBounds(from_arrays(Checkpoint, arrays), frames)
         resumed = [*engine.stylize_shot(frames[3:], bounds=bounds)]
@@ -334,20 +337,49 @@ def test_job_on_files_matches_cpu_result(simulator, feature, tmp_path, monkeypat
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("backend", "runs_ahead"), [("cuda", True), ("mps", False)])
-def test_keyframes_run_ahead_except_on_mps(backend, runs_ahead, monkeypatch):
-    threads = set()
+@pytest.mark.parametrize("backend", ["cuda", "mps"])
+def test_one_thread_uses_the_gpu_and_others_work_on_the_flow(backend, monkeypatch):
+    """The simulated device fails on any other thread."""
+    is_calling_thread = {}
 
-    def record_thread(*arguments, stylize_keyframe=propagation.stylize_keyframe):
-        threads.add(threading.current_thread())
-        return stylize_keyframe(*arguments)
+    def spy(owner, name):
+        function = getattr(owner, name)
 
-    monkeypatch.setattr(propagation, "stylize_keyframe", record_thread)
+        def record(*arguments):
+            is_calling_thread[name] = threading.current_thread() is calling_thread
+            return function(*arguments)
+
+        monkeypatch.setattr(owner, name, record)
+
+    calling_thread = threading.current_thread()
+    spy(propagation, "stylize_keyframe")
+    others = [(Interval, "follow_camera"), (NormalizedFrame, "restore")]
+    others += [(motion, "fit_camera_motion"), (motion, "compose_flows")]
+    for owner, name in others:
+        spy(owner, name)
     with simulate(backend):
         engine = make_engine(device="fake", saliency=False)
-        assert len([*engine.stylize_shot(panning(2), runs_ahead=True)]) == 2
-    assert [thread is not threading.current_thread() for thread in threads] == [runs_ahead]
-    assert supports_threads(torch.device(backend)) == runs_ahead
+        assert len([*engine.stylize_shot(panning(3), runs_ahead=True)]) == 3
+        with ThreadPoolExecutor(1) as other, pytest.raises(AssertionError, match="outside"):
+            other.submit(torch.neg, torch.ones(1).to(FAKE)).result()
+    assert is_calling_thread == {"stylize_keyframe": True} | {name: False for _, name in others}
+
+
+@pytest.mark.slow
+def test_checkpoint_of_a_gpu_resumes_on_a_cpu_and_resting_pixels_stay():
+    images = [random_blocks(0, (48, 120)) for _ in range(5)]
+    for index, image in enumerate(images):
+        image[:12, :12] = random_blocks(index + 1, (12, 12))
+    frames, settings = to_frames(images), {"saliency": False, "keyframe_interval": 2}
+    with simulate("cuda"):
+        results = [*make_engine(device="fake", **settings).stylize_shot(frames)]
+    checkpoint = from_arrays(Checkpoint, to_arrays(results[2].checkpoint))
+    assert checkpoint.state.previous.pixels.dtype == torch.uint8
+    bounds = SegmentBounds(checkpoint, frames)
+    resumed = stack_images(make_engine(**settings).stylize_shot(frames[3:], bounds=bounds))
+    resting = stack_images(results)[:, :, 70:]
+    assert (resting == resting[0]).all()
+    assert np.abs(resumed[:, :, 70:] - resting[0]).mean() < 1
 
 
 @pytest.mark.slow
@@ -360,7 +392,7 @@ def test_kernels_of_a_gpu_pass_its_check(name, monkeypatch):
 
 
 def read_flags():
-    return {path: attrgetter(path)(torch.backends) for path in CUDA_FLAGS}
+    return {path: attrgetter(path)(torch.backends) for path in BACKEND_FLAGS}
 
 
 def test_job_sets_its_cuda_flags_and_restores_the_callers(request):
@@ -370,8 +402,8 @@ def test_job_sets_its_cuda_flags_and_restores_the_callers(request):
     stylizer = Stylizer(procedural_image(40, 40), **fast_keywords())
     stylizer(procedural_image(32, 32), on_step=lambda _: during.append(read_flags()))
     assert during
-    assert all(flags == CUDA_FLAGS for flags in during)
-    assert read_flags() == before != CUDA_FLAGS
+    assert all(flags == BACKEND_FLAGS for flags in during)
+    assert read_flags() == before != BACKEND_FLAGS
 
 
 @pytest.mark.skipif(sys.platform == "darwin", reason="NumPy has no OpenBLAS there")
@@ -381,6 +413,28 @@ def test_job_limits_blas_to_one_thread_and_restores_the_callers_limit():
         with default_torch_state():
             assert {library["num_threads"] for library in blas.info()} == {1}
         assert {library["num_threads"] for library in blas.info()} == {2}
+
+
+HOST = """
+import torch
+from vidstyle.device import default_torch_state
+def read():
+    backends = torch.backends
+    old = backends.cuda.matmul.allow_tf32, backends.cudnn.allow_tf32, backends.cudnn.enabled
+    return *old, torch.get_float32_matmul_precision(), backends.mkldnn.matmul.fp32_precision
+torch.set_float32_matmul_precision("medium")
+torch.backends.cudnn.allow_tf32 = torch.backends.cudnn.enabled = False
+with default_torch_state():
+    print(*read())
+print(*read())
+"""
+
+
+@pytest.mark.slow
+def test_host_keeps_its_old_interface_and_its_choice_of_miopen_but_lends_no_precision():
+    during, after = subprocess.check_output([sys.executable, "-c", HOST], text=True).splitlines()
+    assert during == "False True False highest ieee"
+    assert after == "True False False medium bf16"
 
 
 def test_inherited_precision_stays_inherited(request):
@@ -407,13 +461,18 @@ def test_cuda_flags_last_until_the_last_of_two_overlapping_jobs_ends():
     between = read_flags()
     may_end.set()
     other.join()
-    assert (between, read_flags()) == (CUDA_FLAGS, before)
+    assert (between, read_flags()) == (BACKEND_FLAGS, before)
 
 
 @pytest.mark.parametrize(
     ("listing", "visible", "warnings"),
-    [(b"GPU 0: NVIDIA RTX 3060", None, 1), (b"No devices found.", None, 0), (b"GPU 0: A", "", 0)],
-    ids=["unused card", "only a driver", "hidden card"],
+    [
+        (b"8.6\n", None, ["auto"]),
+        (b"6.1\n", None, ["cu126"]),
+        (b"No devices found.", None, []),
+        (b"8.6\n", "", []),
+    ],
+    ids=["unused card", "old card", "only a driver", "hidden card"],
 )
 def test_card_that_torch_cannot_use_gets_one_line(listing, visible, warnings, monkeypatch, caplog):
     monkeypatch.setattr("vidstyle.device.available_devices", lambda: ["cpu"])
@@ -426,7 +485,7 @@ def test_card_that_torch_cannot_use_gets_one_line(listing, visible, warnings, mo
     _choose_working_device.cache_clear()
     assert [resolve_device("auto").type for _ in range(2)] == ["cpu", "cpu"]
     _choose_working_device.cache_clear()
-    assert ["pytorch.org" in message for message in caplog.messages] == [True] * warnings
+    assert [re.search(r"--reinstall .* (\w+) \.$", x)[1] for x in caplog.messages] == warnings
 
 
 def test_patch_search_of_1080p_takes_few_calls():

@@ -73,7 +73,6 @@ def test_video_depends_neither_on_replays_nor_on_the_callers_flags_and_stream(
     expected = stylize_tensors()
     assert expected.is_cuda
     assert not caplog.messages  # all graphs could be recorded
-    replay.free_graphs()
     monkeypatch.setattr(replay, "_CALLS_BEFORE_REPLAY", -1)
     set_flag(request, torch.backends.cudnn, "benchmark", True)
     set_flag(request, torch.backends.cuda.matmul, "allow_tf32", True)
@@ -85,8 +84,9 @@ def test_video_depends_neither_on_replays_nor_on_the_callers_flags_and_stream(
 @needs_cuda
 def test_function_that_cannot_be_recorded_still_works():
     function, double = map(replay.replayable, (lambda x: x * x.sum().item(), lambda x: 2 * x))
-    for value in range(5):
-        values = torch.full((1, 2), float(value), device=DEVICE)
-        assert function(values).tolist() == [2 * [2 * value**2]]
-        assert double(values).tolist() == [2 * [2 * value]]
+    with replay.GraphCache(torch.empty(0, device=DEVICE).device).activate():
+        for value in range(5):
+            values = torch.full((1, 2), float(value), device=DEVICE)
+            assert function(values).tolist() == [2 * [2 * value**2]]
+            assert double(values).tolist() == [2 * [2 * value]]
     assert torch.rand(1, device=DEVICE) < 1  # a recording blocks the generator until it ends

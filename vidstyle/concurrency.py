@@ -1,21 +1,26 @@
-"""Thread pools that keep the order of their results and limit how far they run ahead.
+"""The threads of vidstyle, and maps that keep their order and limit how far they run ahead.
 
-Threads give real parallelism here, because OpenCV, NumPy, PyAV and torch release the GIL.
+There are two pools, which all work of the process shares while any of it runs. *Workers* take short
+tasks that never wait, and number as many as the cores. *Lanes* take long or waiting tasks, such as
+a decoder, and are started as needed. OpenCV, NumPy, PyAV and torch release the GIL.
 """
 
 import os
 from collections import deque
-from collections.abc import Callable, Generator, Iterable, Sequence
-from concurrent.futures import CancelledError, Future, ThreadPoolExecutor
-from contextlib import ExitStack
-from contextvars import ContextVar, copy_context
-from threading import Event
+from collections.abc import Callable, Generator, Iterable, Iterator
+from concurrent.futures import CancelledError, Future, ThreadPoolExecutor, wait
+from contextlib import closing, contextmanager, suppress
+from contextvars import Context, ContextVar, copy_context
+from itertools import islice, repeat
+from threading import RLock, get_ident
 from typing import Any, Self
 
 from vidstyle.runtime import count_machine_cores
 
-_MAX_POOL_THREADS = 8
-"""Most threads in a pool. Each thread holds whole frames, so memory would grow with the cores."""
+_MAX_MAP_THREADS = 8
+"""Most items that one map works on at once. Each is a whole frame, which takes memory."""
+_MAX_WORKERS, _MAX_LANES = 16, 256
+"""Most threads of each pool."""
 
 stop_conditions: ContextVar[tuple[Callable[[], bool], ...]] = ContextVar("stop", default=())
 """Functions that each return True once the current work is abandoned. The task of a `TaskQueue`
@@ -29,8 +34,8 @@ def stop_if_abandoned() -> None:
 
 
 def thread_count() -> int:
-    """Returns the number of threads in a pool: one per usable core, up to `_MAX_POOL_THREADS`."""
-    return min(count_cores(), _MAX_POOL_THREADS)
+    """Returns the number of items that a map works on at once: one per usable core, up to eight."""
+    return min(count_cores(), _MAX_MAP_THREADS)
 
 
 def count_cores() -> int:
@@ -42,16 +47,70 @@ def count_cores() -> int:
     return max(cores, 1)
 
 
-class TaskQueue[Result]:
-    """Runs tasks in threads and returns their results in the order of submission.
+class _Pools:
+    """The workers and the lanes, which last as long as any `TaskQueue` is open."""
 
-    As a context manager, the queue closes itself at the end of the `with` block.
-    """
+    def __init__(self) -> None:
+        self._lock = RLock()  # the garbage collector may close a queue at any point
+        self._users = 0
 
-    def __init__(self, threads: int) -> None:
-        self._executor = ThreadPoolExecutor(threads)
-        self._futures: deque[Future[Result]] = deque()
-        self._is_closed = Event()
+    def acquire(self, is_lane: bool) -> ThreadPoolExecutor:
+        with self._lock:
+            self._users += 1
+            if self._users == 1:
+                self._workers = ThreadPoolExecutor(min(count_cores(), _MAX_WORKERS), "worker")
+                self._lanes = ThreadPoolExecutor(_MAX_LANES, "lane")
+            return self._lanes if is_lane else self._workers
+
+    def release(self) -> None:
+        with self._lock:
+            self._users -= 1
+            pools = () if self._users else (self._workers, self._lanes)
+        for pool in pools:
+            with suppress(RuntimeError):  # a thread of the pool cannot wait for itself
+                pool.shutdown()
+
+
+_pools = _Pools()
+if hasattr(os, "register_at_fork"):  # a child has none of the threads
+    os.register_at_fork(after_in_child=lambda: _Pools.__init__(_pools))
+
+
+class _Task(Future[Any]):
+    """A call that enters a pool once the futures among its arguments are done."""
+
+    def __init__(self, pool: ThreadPoolExecutor, context: Context, *call: Any) -> None:
+        super().__init__()
+        self._pool, self._context, self._call = pool, context, call
+        self.thread = 0
+
+    def start(self) -> None:
+        if awaited := [x for x in self._call if isinstance(x, Future) and not x.done()]:
+            waiting = [self]  # a future keeps its callbacks, which must not keep later results
+            return awaited[0].add_done_callback(lambda _: waiting.pop().start())
+        try:
+            self._pool.submit(self._run)
+        except RuntimeError as error:  # the pool is shut down, or cannot start a thread
+            if not self.done():
+                self.set_exception(error)
+
+    def _run(self) -> None:
+        call, self._call, self.thread = self._call, (), get_ident()
+        if self.set_running_or_notify_cancel():
+            try:
+                _, *call = (x.result() if isinstance(x, Future) else x for x in call)
+                self.set_result(self._context.run(*call))
+            except BaseException as error:
+                self.set_exception(error)
+
+
+class TaskQueue:
+    """Runs tasks on the workers, or on lanes, until it is closed. A context manager."""
+
+    def __init__(self, is_lane: bool = False) -> None:
+        self._pool = _pools.acquire(is_lane)
+        self._futures: set[_Task] = set()
+        self._is_closed = False
 
     def __enter__(self) -> Self:
         return self
@@ -61,78 +120,86 @@ class TaskQueue[Result]:
 
     def close(self) -> None:
         """Cancels pending tasks, and waits until running tasks end or call `stop_if_abandoned`."""
-        self._is_closed.set()
-        self._executor.shutdown(cancel_futures=True)
+        if not self._is_closed:
+            self._is_closed = True
+            try:
+                running = [task for task in self._futures.copy() if not task.cancel()]
+                wait(task for task in running if task.thread != get_ident())
+            finally:
+                _pools.release()
 
-    def submit(self, function: Callable[..., Result], *arguments: Any) -> Future[Result]:
-        """Queues `function(*arguments)` and returns the future of the result.
+    def join(self) -> None:
+        """Waits until all tasks have ended."""
+        wait(self._futures.copy())
 
-        The function sees the caller's context variables, such as the timers of `progress.timed`.
+    def submit[Result](
+        self, function: Callable[..., Result], *arguments: Any, after: Future[Any] | None = None
+    ) -> Future[Result]:
+        """Queues `function(*arguments)`, and returns the future of the result.
+
+        The task starts once `after` and all futures among the arguments have succeeded, and gets
+        their results in their place. It sees the caller's context variables.
         """
         context = copy_context()
-        context.run(stop_conditions.set, (*stop_conditions.get(), self._is_closed.is_set))
-        future = self._executor.submit(context.run, function, *arguments)
-        self._futures.append(future)
-        return future
+        context.run(stop_conditions.set, (*stop_conditions.get(), lambda: self._is_closed))
+        task = _Task(self._pool, context, after, function, *arguments)
+        self._futures.add(task)
+        task.add_done_callback(self._futures.discard)
+        task.start()
+        return task
 
-    def results(self, max_pending: int = 0) -> Generator[Result]:
-        """Yields finished results in order, waiting until at most `max_pending` tasks remain.
+    def map[Result](
+        self, function: Callable[[Any], Result], items: Iterable[Any], in_order: bool = False
+    ) -> Iterator[Future[Result]]:
+        """Lazily submits a task for each item, which may be a future of another map.
 
-        The exception of a failed task is raised in place of the task's result.
+        Args:
+            in_order: whether the tasks run one after the other, so that they may share state.
         """
-        while self._futures and (len(self._futures) > max_pending or self._futures[0].done()):
-            yield self._futures.popleft().result()
+        future = None
+        for item in items:
+            yield (future := self.submit(function, item, after=future if in_order else None))
+
+
+@contextmanager
+def keep_threads() -> Iterator[None]:
+    """Keeps the pools between the maps of a block or a function, such as a job."""
+    with TaskQueue():
+        yield
+
+
+def take_ahead[Result](futures: Iterable[Future[Result]], count: int) -> Iterator[Result]:
+    """Yields the results of lazily submitted tasks, of which `count` further ones are under way."""
+    futures = iter(futures)
+    pending = deque(islice(futures, count + 1))
+    while pending:
+        yield pending.popleft().result()
+        pending.extend(islice(futures, 1))
 
 
 def parallel_map[Item, Result](
     function: Callable[[Item], Result],
     items: Iterable[Item],
     count: int | None = None,
-    threads: int | None = None,
+    is_lane: bool = False,
+    in_order: bool = False,
 ) -> Generator[Result]:
-    """Yields `function(item)` for each item, in order, computed ahead in a pool of threads.
+    """Yields `function(item)` for each item, in order, computed ahead on other threads.
 
     Args:
         items: the inputs, which are read on the calling thread, since they may be tensors on a GPU.
-        count: the number of results that are computed ahead, by default one per thread.
-        threads: the size of the pool, by default `thread_count()`. With one thread, the calls run
-            in order, so `function` may keep state between them.
+        count: the number of results that are computed ahead, by default `thread_count()`.
+        is_lane, in_order: see `TaskQueue` and `TaskQueue.map`.
     """
-    threads = threads or thread_count()
-    return run_stages([(function, threads)], items, threads if count is None else count)
+    with TaskQueue(is_lane) as tasks:
+        futures = tasks.map(function, items, in_order)
+        yield from take_ahead(futures, thread_count() if count is None else count)
 
 
-def run_stages(
-    stages: Sequence[tuple[Callable[[Any], Any], int]], items: Iterable[Any], count: int
-) -> Generator[Any]:
-    """Passes each item through several functions, and yields the results as `parallel_map` does.
-
-    Args:
-        stages: each function, with the size of its own pool. A function gets the result of the
-            function before.
-        count: the number of results that are computed ahead.
-    """
-
-    def run_after(function: Callable[[Any], Any], earlier: Future[Any]) -> Any:
-        return function(earlier.result())
-
-    def submit(item: Any) -> None:
-        future = pools[0].submit(stages[0][0], item)
-        for pool, (function, _) in zip(pools[1:], stages[1:], strict=True):
-            future = pool.submit(run_after, function, future)
-
-    def take_result() -> Any:
-        return [next(pool.results()) for pool in pools][-1]
-
-    with ExitStack() as stack:
-        # The first pool is closed first, so that the others stop waiting for it.
-        pools = [stack.enter_context(TaskQueue[Any](threads)) for _, threads in stages[::-1]][::-1]
-        pending = 0
-        for item in items:
-            submit(item)
-            if pending < count:
-                pending += 1
-            else:
-                yield take_result()
-        for _ in range(pending):
-            yield take_result()
+def read_ahead[Item](items: Iterator[Item]) -> Generator[Item]:
+    """Yields items other than None, which a lane reads a few items ahead."""
+    count = thread_count() // 2 or 1
+    read = parallel_map(lambda _: next(items, None), repeat(None), count, True, in_order=True)
+    with closing(read):
+        while (item := next(read)) is not None:
+            yield item

@@ -18,16 +18,19 @@ from vidstyle.errors import UsageError
 
 logger = logging.getLogger(__name__)
 
-CUDA_FLAGS = {
-    "cudnn.enabled": True,
+BACKEND_FLAGS = {
     "cudnn.benchmark": False,  # would choose kernels by their speed at the time
     "cudnn.deterministic": True,
     "cudnn.conv.fp32_precision": "tf32",
+    "cudnn.rnn.fp32_precision": "tf32",  # or else `cudnn.allow_tf32` cannot be read
     "cuda.matmul.fp32_precision": "ieee",  # the positions of patches need all of float32
+    "mkldnn.matmul.fp32_precision": "ieee",
+    "mkldnn.conv.fp32_precision": "ieee",
 }
-"""The attributes of `torch.backends` with which jobs run, whatever the caller has chosen."""
-_CUDA_ADVICE = "install a build of torch for your card and driver from pytorch.org/get-started"
-"""Advice for an NVIDIA card that torch cannot use."""
+"""The attributes of `torch.backends` with which jobs run, whatever the caller has chosen. The caller
+decides on `cudnn.enabled`, which ComfyUI turns off for the AMD cards on which MIOpen is slow."""
+_MIN_CURRENT_CAPABILITY = 7.5
+"""Lowest compute capability of an NVIDIA card that torch's builds for CUDA 13 support."""
 
 _flag_lock, _flag_users, _flag_restorers = Lock(), set[object](), ExitStack()
 
@@ -70,32 +73,38 @@ def _choose_working_device(name: str) -> str:
     torch lists a card as available even if its build has no kernels for that card.
     """
     is_hidden = os.getenv("CUDA_VISIBLE_DEVICES") in ("", "-1")
-    if name == "cpu" and not is_hidden and _has_nvidia_card():
-        logger.warning("using the CPU, since torch cannot use the NVIDIA card; %s", _CUDA_ADVICE)
+    if name == "cpu" and not is_hidden and (capability := _find_nvidia_capability()):
+        advice = _advise_build(capability)
+        logger.warning("using the CPU, since torch cannot use the NVIDIA card; %s", advice)
     try:
         with warnings.catch_warnings(action="ignore"):  # torch explains such a card at length
             ones = torch.ones(1, 1, 3, 3, device=name)
             torch.nn.functional.conv2d(ones, ones).cpu()  # the copy waits for the result
     except (RuntimeError, AssertionError) as error:
         reason = str(error).partition("\n")[0]
-        advice = f"; {_CUDA_ADVICE}" if "no kernel image" in reason else ""
+        advice = (
+            f"; {_advise_build(_find_nvidia_capability())}" if "no kernel image" in reason else ""
+        )
         logger.warning("--device auto: using the CPU, since %s fails: %s%s", name, reason, advice)
         return "cpu"
     return name
 
 
-def _has_nvidia_card() -> bool:
-    """Returns whether NVIDIA's driver is installed, and lists a card."""
-    if not (command := shutil.which("nvidia-smi")):
-        return False
-    with suppress(OSError, subprocess.SubprocessError):
-        return b"GPU 0" in subprocess.run([command, "-L"], capture_output=True, timeout=10).stdout
-    return False
+def _find_nvidia_capability() -> float | None:
+    """Returns the compute capability of the first card that NVIDIA's driver lists, if any."""
+    if command := shutil.which("nvidia-smi"):
+        with suppress(OSError, subprocess.SubprocessError, ValueError, IndexError):
+            query = [command, "--query-gpu=compute_cap", "--format=csv,noheader"]
+            return float(subprocess.run(query, capture_output=True, timeout=10).stdout.split()[0])
+    return None
 
 
-def supports_threads(device: torch.device) -> bool:
-    """Returns whether several threads may use a device at once, which crashes MPS."""
-    return device.type != "mps"
+def _advise_build(capability: float | None) -> str:
+    """Returns how to install a build of torch for a card with this compute capability."""
+    is_old = capability is not None and capability < _MIN_CURRENT_CAPABILITY
+    step, backend = ("", "cu126") if is_old else ("update the card's driver, and ", "auto")
+    command = f"uv tool install --reinstall --python 3.14 --torch-backend {backend} ."
+    return f"{step}run this in vidstyle's repository: {command}"
 
 
 @contextmanager
@@ -121,7 +130,7 @@ def has_native_bfloat16(device: torch.device) -> bool:
 
 @contextmanager
 def default_torch_state() -> Iterator[None]:
-    """Enables gradients, disables autocast, sets `CUDA_FLAGS`, and makes new tensors CPU floats.
+    """Enables gradients, disables autocast, sets `BACKEND_FLAGS`, and makes new tensors CPU floats.
 
     Wrap every entry point in this context manager or decorator, so that the caller's torch state
     does not affect the result. The caller's state is restored on exit. Background threads can
@@ -144,17 +153,13 @@ def default_torch_state() -> Iterator[None]:
 
 @contextmanager
 def _set_shared_flags() -> Iterator[None]:
-    """Sets `CUDA_FLAGS` and the threads of BLAS, until the last job of any thread has ended."""
+    """Sets `BACKEND_FLAGS` and the threads of BLAS, until the last job of any thread has ended."""
     user = object()
     with _flag_lock:
         if not _flag_users:
             # NumPy's matrices are small here, and OpenBLAS spins on all cores after each call.
             _flag_restorers.enter_context(_find_blas().limit(limits=1))
-        for path, value in () if _flag_users else CUDA_FLAGS.items():
-            owner, _, name = path.rpartition(".")
-            backend = attrgetter(owner)(torch.backends)
-            _flag_restorers.callback(_restore_flag, backend, name, getattr(backend, name))
-            setattr(backend, name, value)
+            _set_backend_flags(_flag_restorers)
         _flag_users.add(user)
     try:
         yield
@@ -163,6 +168,28 @@ def _set_shared_flags() -> Iterator[None]:
             _flag_users.remove(user)
             if not _flag_users:
                 _flag_restorers.close()
+
+
+def _set_backend_flags(restorers: ExitStack) -> None:
+    """Sets `BACKEND_FLAGS`, and adds the steps that undo this to a stack."""
+    flags = []
+    for path, value in BACKEND_FLAGS.items():
+        owner, _, name = path.rpartition(".")
+        backend = attrgetter(owner)(torch.backends)
+        restorers.callback(_restore_flag, backend, name, getattr(backend, name))
+        flags.append((backend, name, value))
+    # torch's old interface of TF32 cannot be read unless it agrees with the new one. If it
+    # disagrees already, the caller does not use it.
+    with suppress(RuntimeError):
+        restorers.callback(torch.set_float32_matmul_precision, torch.get_float32_matmul_precision())
+        torch.set_float32_matmul_precision("highest")
+    with suppress(RuntimeError):
+        restorers.callback(
+            setattr, torch.backends.cudnn, "allow_tf32", torch.backends.cudnn.allow_tf32
+        )
+        torch.backends.cudnn.allow_tf32 = True
+    for flag in flags:
+        setattr(*flag)
 
 
 @cache  # the search takes milliseconds, and a stream enters the state for each frame
@@ -182,7 +209,7 @@ def _restore_flag(backend: object, name: str, value: object) -> None:
 
 @contextmanager
 def _use_default_stream() -> Iterator[None]:
-    """Puts the calling thread on the CUDA stream of the background threads."""
+    """Puts the calling thread on the default CUDA stream, which all jobs share."""
     current, default = torch.cuda.current_stream(), torch.cuda.default_stream()
     default.wait_stream(current)
     with torch.cuda.stream(default):

@@ -5,7 +5,6 @@ result. The engine is internal: it neither validates nor converts its inputs.
 """
 
 import logging
-import weakref
 from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
 from contextlib import closing
 from copy import copy
@@ -19,7 +18,7 @@ import torch
 from vidstyle.color.linear import match_colors
 from vidstyle.color.transfer import ShotColors
 from vidstyle.config.settings import Look, Settings
-from vidstyle.device import resolve_device, suggest_cpu, supports_threads
+from vidstyle.device import resolve_device, suggest_cpu
 from vidstyle.flow.estimators import FlowEstimator, create_flow_estimator, read_flow_file
 from vidstyle.media.images.borders import crop_border
 from vidstyle.media.images.files import MAX_INIT_PIXELS, read_style
@@ -30,7 +29,7 @@ from vidstyle.nst.style_bank import StyleBank
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.dispatch import view_array
 from vidstyle.ops.pixels import to_unit_range
-from vidstyle.ops.replay import free_graphs
+from vidstyle.ops.replay import GraphCache
 from vidstyle.progress import StepCallback, ignore_progress
 from vidstyle.shots.illumination import measure_contrast
 from vidstyle.shots.scan import ShotScan, scan_uncut
@@ -151,8 +150,8 @@ class Engine:
             schedule: the style weights and masks of each frame. By default, there are no masks.
             paintings: `Frame.index` → hand-painted image, (H, W, 3) at the frame's size.
             bounds: how `frames` connect to other frames, when resuming, in a segment or in a loop.
-            runs_ahead: whether a thread stylizes keyframes ahead, except on MPS. The thread works
-                between two results too, so `default_torch_state` must span the whole shot.
+            runs_ahead: see `ShotContext.runs_ahead`. The thread works between two results too, so
+                `default_torch_state` must span the whole shot.
             is_painted: whether the shot is known to have a painting, even beyond `scan`.
         """
         settings = self.settings
@@ -187,10 +186,10 @@ class Engine:
                     shot_schedule,
                     paintings,
                     on_step,
-                    runs_ahead and supports_threads(self.device),
+                    runs_ahead,
                 )
                 try:
-                    yield from self._run_driver(frames, shot_scan, context, bounds)
+                    yield from engine._run_driver(frames, shot_scan, context, bounds)
                 finally:  # a still image needs no second width, and its caller may stop early
                     engine._style_bank.free_calibration()
 
@@ -222,7 +221,11 @@ class Engine:
     ) -> Generator[StylizedFrame]:
         """Yields the results of a shot, and empties an MPS device's cache at regular intervals."""
         with closing(driver.stylize_shot(frames, scan, context, bounds)) as results:
-            for result in results:
+            while True:
+                with self._graphs.activate():
+                    result = next(results, None)
+                if result is None:
+                    return
                 if self.device.type == "mps" and result.frame.index % _MPS_CACHE_FRAMES == 0:
                     torch.mps.empty_cache()
                 yield result
@@ -235,7 +238,8 @@ class Engine:
 
     def free_styles(self) -> None:
         """Frees the styles' features and pruned networks, which are computed again when needed."""
-        vars(self).pop("_style_bank", None)
+        for name in "_style_bank", "_graphs":
+            vars(self).pop(name, None)
         self._latest = None
 
     def choose_styles(self, paintings: Paintings, mask_count: int) -> Engine:
@@ -324,8 +328,11 @@ class Engine:
     def _style_bank(self) -> StyleBank:
         styles = [to_tensor(style) for style in self.styles]
         logger.info("device: %s", self.device)
-        weakref.finalize(self, free_graphs).atexit = False  # the graphs hold on to the bank
         return StyleBank(styles, self.settings, load_vgg(self.settings.model, self.device))
+
+    @cached_property
+    def _graphs(self) -> GraphCache:
+        return GraphCache(self.device)
 
     def _get_detector(self) -> PeopleDetector:
         """Returns the detector of people, which is chosen once, and holds for later copies too."""

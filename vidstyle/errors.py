@@ -104,6 +104,11 @@ def is_out_of_memory(error: Exception) -> bool:
     return isinstance(error, MemoryError) or bool(_CPU_OUT_OF_MEMORY.search(str(error)))
 
 
+def is_out_of_gpu_memory(error: Exception) -> bool:
+    """Returns whether an exception of torch reports a failed allocation on a GPU."""
+    return type(error).__name__ == "OutOfMemoryError" or bool(_GPU_OUT_OF_MEMORY.search(str(error)))
+
+
 @contextmanager
 def translate_memory_errors() -> Iterator[None]:
     """Raises `OutOfMemoryError` for a failed allocation in torch, NumPy, OpenCV or Python.
@@ -115,7 +120,7 @@ def translate_memory_errors() -> Iterator[None]:
     except VidstyleError:
         raise
     except Exception as error:
-        if type(error).__name__ == "OutOfMemoryError" or _GPU_OUT_OF_MEMORY.search(str(error)):
+        if is_out_of_gpu_memory(error):
             problem = "out of GPU memory; set --device to cpu to continue"
         elif is_out_of_memory(error):
             problem = "out of memory; close other programs and run again to continue"

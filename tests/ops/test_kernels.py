@@ -18,9 +18,11 @@ from vidstyle.media.images.files import read_image
 from vidstyle.ops import torch_kernels
 from vidstyle.ops.convert import move
 from vidstyle.ops.dispatch import view_tensor
-from vidstyle.ops.filters import gaussian_blur
+from vidstyle.ops.filters import gaussian_blur, is_blank
 from vidstyle.ops.pixels import join_channel, to_luma
 from vidstyle.ops.resize import resize
+from vidstyle.ops.tiling import split_into_tiles
+from vidstyle.synthesis.grid import PatchGrid
 
 PRIMITIVES = {
     node.name: getattr(import_module(f"vidstyle.ops.{path.stem}"), node.name)
@@ -58,7 +60,6 @@ CASES = [
     *[("differentiate", (FLOW, is_smoothed), 1e-5) for is_smoothed in (True, False)],
     *[(name, (x, 4), 0) for name in ("grow_mask", "shrink_mask") for x in (MASK, GREY, TINY)],
     *[("close_mask", (MASK, diameter), 1e-6) for diameter in (1, 6, 21)],
-    ("is_blank", (MASK,), 0),
     ("measure_angles", (draw(1, 2, 9, 9) - 0.5,), 0.01),
     *[("replicate_border", (image,), 0) for image in (IMAGE, TINY)],
     ("to_convolution_layout", (IMAGE,), 0),
@@ -88,7 +89,7 @@ CASES = [
     *[(name, (RGBA,), 0) for name in ("take_colors", "take_fourth_channel")],
     ("add_weighted", (RGB, 2.3, OTHER, -1.1, 20), 1),
     ("add_weighted", (RGB, 2, OTHER.float(), -1, -128, True), 0),
-    ("subtract_exactly", (RGB, OTHER), 0),
+    ("pool", (IMAGE, (15, 15)), 1e-5),
     *[("add_change", (RGB, 9 * torch.arange(-15.0, 15).expand(1, n, 20, 30)), 1) for n in (1, 3)],
     ("add_change", (RGB.float(), 50 * SMALL_MASK), 1e-3),
     ("blend_images", (RGB, OTHER, SMALL_MASK), 2),
@@ -103,7 +104,6 @@ CASES = [
     ("draw_indices", (draw(500) * (draw(500, seed=1) > 0.5), draw(99, seed=2)), 0),
 ]
 COMPARED_BELOW = {"oversample", "warp_oversampled", "create_texture", "sample_texture"}
-COMPARED_BELOW |= {"peek_mask", "list_needed"}
 
 
 @pytest.fixture(params=["cuda", "mps"], autouse=True)
@@ -172,8 +172,10 @@ def test_samples_of_a_texture_agree(simulator):
 
 def test_gpu_does_the_work_that_a_cpu_skips(simulator):
     mask = torch.tensor([[[[0.0, 0.5, 0.0]]]])
-    assert run_both(simulator, PRIMITIVES["is_blank"], 0 * mask) == (True, False)
-    expected, result = run_both(simulator, PRIMITIVES["peek_mask"], mask)
-    assert (expected.tolist(), result) == ([[False, True, False]], None)
-    expected, result = run_both(simulator, PRIMITIVES["list_needed"], mask.flatten())
-    assert (expected.tolist(), result.tolist()) == ([1], [0, 1, 2])
+    assert run_both(simulator, is_blank, 0 * mask) == (True, False)
+    corner = torch.zeros(1, 1, 200, 200)
+    corner[..., 0, 0] = 1
+    tiles = run_both(simulator, partial(split_into_tiles, may_cover_all=True), corner)
+    assert tiles == ([np.s_[0:17, 0:17]], [np.s_[0:200, 0:200]])
+    counts = run_both(simulator, lambda x: len(PatchGrid(x, x, 10).indices), corner)
+    assert counts[0] < counts[1] == 21 * 21

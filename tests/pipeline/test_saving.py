@@ -25,7 +25,7 @@ class Checkpoint(NamedTuple):
 
 @pytest.fixture
 def store(tmp_path, monkeypatch):
-    monkeypatch.setattr(saving, "thread_count", lambda: 3)
+    monkeypatch.setattr("vidstyle.concurrency.count_cores", lambda: 3)
     return make_store(tmp_path)
 
 

@@ -456,9 +456,9 @@ def test_background_threads_ignore_the_default_dtype(keywords, monkeypatch):
     """They go on between two results, while the dtype of the caller applies."""
     submit = TaskQueue.submit
 
-    def finish_under_float64(*arguments):
+    def finish_under_float64(*arguments, **keywords):
         with default_dtype(torch.float64):
-            future = submit(*arguments)
+            future = submit(*arguments, **keywords)
             wait([future])
         return future
 

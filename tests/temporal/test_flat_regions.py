@@ -9,6 +9,7 @@ import pytest
 from tests.flow.shots import SKY, add_caption, add_noise, film_head, film_pan
 from tests.helpers import make_engine, stack_images, to_frames
 from vidstyle.flow.estimators import ESTIMATORS, FlowEstimator
+from vidstyle.ops.dispatch import view_array
 from vidstyle.temporal.warm_start import warp_reference
 
 
@@ -50,7 +51,7 @@ def test_flow_files_are_not_stabilized(tmp_path):
     cv2.writeOpticalFlow(str(tmp_path / "backward_2_1.flo"), flow)
     with patch("vidstyle.temporal.propagation.warp_reference", wraps=warp_reference) as warp:
         stylize(film_pan(2, 2), flow=str(tmp_path))
-    np.testing.assert_array_equal(warp.call_args.args[2], flow)
+    np.testing.assert_array_equal(view_array(warp.call_args.args[2].flow), flow)
 
 
 @pytest.mark.slow
@@ -61,4 +62,4 @@ def test_estimator_decides_whether_its_flow_is_stabilized(is_noisy, sky_flow, mo
     monkeypatch.setitem(ESTIMATORS, "none", FlowEstimator(lambda *_: flow, is_noisy))
     with patch("vidstyle.temporal.propagation.warp_reference", wraps=warp_reference) as warp:
         stylize(film_pan(2, 2), flow="none")
-    assert np.abs(warp.call_args.args[2][SKY] - sky_flow).max() < 0.01
+    assert np.abs(view_array(warp.call_args.args[2].flow)[SKY] - sky_flow).max() < 0.01

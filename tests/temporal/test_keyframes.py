@@ -182,7 +182,7 @@ def test_tiny_and_thin_frames_are_stylized(size: tuple[int, int], interval: int)
 
 
 def set_thread_count(monkeypatch: pytest.MonkeyPatch, threads: int) -> None:
-    monkeypatch.setattr("vidstyle.concurrency.thread_count", lambda: threads)
+    monkeypatch.setattr("vidstyle.concurrency.count_cores", lambda: threads)
 
 
 @pytest.mark.slow

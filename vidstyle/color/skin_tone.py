@@ -5,6 +5,7 @@ from functools import partial
 import torch
 from torch import Tensor
 
+from vidstyle.ops.convert import Fitted, Movable
 from vidstyle.ops.filters import is_blank, ramp
 from vidstyle.ops.resize import blur, fit_size, resize, size_of
 from vidstyle.types import People
@@ -45,7 +46,7 @@ _TONE_CELL_FRACTION = 1 / 32
 the strokes would be removed too."""
 
 
-class SkinLimits:
+class SkinLimits(Movable):
     """Limits how far the colour transfer to one style may change the skin and hair in a shot.
 
     In the methods, `original` is an input frame, and `mapped` is that frame after colour transfer.
@@ -54,10 +55,10 @@ class SkinLimits:
 
     def __init__(self, reference_frame: Tensor, style_luminance: float) -> None:
         darkening = float(reference_frame.mean()) - style_luminance
-        self._max_fall = max(_MAX_BRIGHTNESS_FALL, _DARK_STYLE_FRACTION * darkening)
+        self._max_fall = Fitted(max(_MAX_BRIGHTNESS_FALL, _DARK_STYLE_FRACTION * darkening))
         white_level = float(reference_frame.amax(dim=1).quantile(0.99))
-        self._white_level = max(white_level, 1e-3)
-        self._max_gain = _MAX_BRIGHTNESS_GAIN * max(_MIN_WHITE_LEVEL / self._white_level, 1)
+        self._white_level = Fitted(max(white_level, 1e-3))
+        self._max_gain = Fitted(_MAX_BRIGHTNESS_GAIN * max(_MIN_WHITE_LEVEL / self._white_level, 1))
 
     def apply(self, mapped: Tensor, original: Tensor, people: People[Tensor]) -> Tensor:
         """Returns `mapped` with skin and hair near their own colours, given masks of the same size.

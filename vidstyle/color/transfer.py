@@ -23,7 +23,7 @@ from torch.utils.weak import WeakIdKeyDictionary
 from vidstyle.color.linear import Gamut, apply_color_map, fit_color_map, measure_colors
 from vidstyle.color.skin_tone import SkinLimits
 from vidstyle.config.settings import Settings
-from vidstyle.ops.convert import Movable
+from vidstyle.ops.convert import Fitted, Movable, add_scaled
 from vidstyle.ops.filters import gaussian_blur, is_blank, mean_channel
 from vidstyle.ops.guided import guided_filter
 from vidstyle.ops.replay import replayable
@@ -122,21 +122,21 @@ class ColorTransfer(Movable):
         self._gamut, self.full_gamut = colors.gamut, colors.full_gamut
         self._color_map = fit_color_map(reference_frame, colors.statistics)
         luminance = float(reference_frame.mean())
-        self._offset = float(np.interp(luminance, _WHITE_PAGE_LUMINANCES, (0, _WHITE_PAGE_OFFSET)))
+        self._offset = Fitted(np.interp(luminance, _WHITE_PAGE_LUMINANCES, (0, _WHITE_PAGE_OFFSET)))
         mapped = apply_color_map(reference_frame, self._color_map)
         small = _boost_detail(_to_analysis_size(mapped.clamp(0, 1)))
         self._palette = _fit_palette(_sample_colors(small), colors.samples)
         self._mean_luminance = colors.luminance
         shadow_depth = self._mean_luminance - _black_point(mapped)
         style_depth = self._mean_luminance - colors.black_point
-        self._shadow_gain = min(style_depth / max(shadow_depth, 1e-3), 1.0)
+        self._shadow_lift = Fitted(1 - min(style_depth / max(shadow_depth, 1e-3), 1.0))
         self._skin_limits = SkinLimits(reference_frame, colors.luminance)
         transferred = self.apply(reference_frame)
         self._style_assignment = SinkhornTransport(
             _thumbnail_pixels(transferred), colors.thumbnail, _COLOR_SIGMA
         )
         after, before = (image.std() + _FLAT_STD for image in (transferred, reference_frame))
-        self.contrast_gain = float(after / before)
+        self.contrast_gain = Fitted(after / before)
 
     def apply(
         self, image: Tensor, people: People[Tensor] | None = None, use_palette: bool = True
@@ -192,7 +192,7 @@ class ColorTransfer(Movable):
         """
         mapped = apply_color_map(image, self._color_map)
         depth = (self._mean_luminance - mean_channel(mapped)).clamp_min_(0)
-        return mapped.add_(depth, alpha=1 - self._shadow_gain).clamp_(0, 1)
+        return add_scaled(mapped, depth, self._shadow_lift).clamp_(0, 1)
 
 
 class ShotColors(Movable):
@@ -221,7 +221,7 @@ class ShotColors(Movable):
             self.transfers = [
                 ColorTransfer(style, reference_frame, settings.preserve_skin) for style in styles
             ]
-        self.contrast_gain = max([1.0, *(transfer.contrast_gain for transfer in self.transfers)])
+        self.contrast_gain = Fitted(max([1, *(x.contrast_gain for x in self.transfers)]))
 
     @replayable
     def apply(

@@ -2,6 +2,7 @@
 
 import math
 from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass
 
 import torch
 from torch import Tensor
@@ -9,6 +10,7 @@ from torch import Tensor
 from vidstyle.errors import VidstyleError
 from vidstyle.networks.vgg import VGG, Features
 from vidstyle.ops.filters import mean_channel
+from vidstyle.progress import Step
 
 type Loss = Callable[[Features], Tensor]
 """A loss term: maps the activations of each layer to a scalar. The key "input" holds the image."""
@@ -65,6 +67,14 @@ class Objective:
             (gradient,) = torch.autograd.grad(loss, variable)
         self.values = torch.cat([values.detach(), gradient.norm()[None]])
         return loss.detach(), gradient
+
+
+@dataclass(frozen=True, kw_only=True)
+class UnreadStep(Step):
+    """A step whose `losses` are still on a GPU, as the names and one row of `read_losses`."""
+
+    names: Sequence[str]
+    values: Tensor
 
 
 def read_losses(names: Sequence[str], values: Tensor) -> list[dict[str, float]]:

@@ -41,6 +41,11 @@ def uses_cpu_kernels(tensor: Tensor) -> bool:
     return tensor.is_cpu
 
 
+def is_cheap_to_read(tensor: Tensor) -> bool:
+    """Returns whether a decision may depend on a tensor. Reading from a GPU means waiting."""
+    return uses_cpu_kernels(tensor)
+
+
 def view_array(image: Tensor) -> AnyArray:
     """Returns a tensor, (1, C, H, W), as an array of the same values, (H, W) or (H, W, C).
 

@@ -11,7 +11,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from vidstyle.ops.dispatch import map_pixels, primitive, view_array, view_tensor
+from vidstyle.ops.dispatch import map_pixels, primitive, uses_cpu_kernels, view_array, view_tensor
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.types import AnyArray, Mask
 
@@ -35,6 +35,19 @@ def to_pixels(image: Tensor, dtype: torch.dtype, scale: float = 255) -> Tensor:
     else:
         planes = np.float32(scale) * planes
     return view_tensor(cv2.merge([*planes]))
+
+
+def change_dtype(pixels: Tensor, dtype: torch.dtype) -> Tensor:
+    """Returns pixels in a dtype, without a copy if they have it."""
+    return pixels if pixels.dtype == dtype else to_pixels(pixels, dtype, scale=1)
+
+
+def widen(pixels: Tensor) -> Tensor:
+    """Returns pixels in the dtype to compute in: their own on a CPU, and float32 on a GPU.
+
+    A GPU has no arithmetic in 8 bits, and would spend most of its time on converting.
+    """
+    return pixels if uses_cpu_kernels(pixels) else pixels.float()
 
 
 @primitive
@@ -91,12 +104,6 @@ def add_weighted(
         first,
         second,
     )
-
-
-@primitive
-def subtract_exactly(first: Tensor, second: Tensor) -> Tensor:
-    """Returns the difference of two images of any dtypes as float32."""
-    return map_pixels(partial(cv2.subtract, dtype=cv2.CV_32F), first, second)
 
 
 @primitive

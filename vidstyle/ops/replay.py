@@ -4,30 +4,38 @@ Python takes longer to start an operator than a GPU takes to run it on a frame. 
 same kernels as a call, so results do not depend on which calls are replayed.
 """
 
+import gc
 import logging
 from collections import OrderedDict
-from collections.abc import Callable, Hashable
+from collections.abc import Callable, Hashable, Iterator
+from contextlib import contextmanager
 from contextvars import ContextVar, copy_context
 from functools import cache, lru_cache, wraps
 from threading import Lock
-from typing import Any, cast
+from typing import Any, ClassVar, cast
+from weakref import WeakSet
 
 import torch
 from torch import Tensor
 
-from vidstyle.ops.convert import map_tensors
+from vidstyle.errors import is_out_of_gpu_memory
+from vidstyle.ops.convert import Movable, is_cuda, map_tensors, move
 
 logger = logging.getLogger(__name__)
 
-_CALLS_BEFORE_REPLAY = 2
-"""Number of equal calls after which a graph is recorded. Recording costs about two calls."""
-_MAX_SIGNATURES = 96
-"""Number of recent kinds of calls that are remembered, with their graphs."""
-_MAX_MEMORY_FRACTION = 0.2
-"""Largest fraction of a card's memory that the arguments and results of its graphs may take."""
+_CALLS_BEFORE_REPLAY = 1
+"""Number of plain calls before a call is recorded. They fill the caches that a graph relies on."""
+_CALLS_BEFORE_RETRY = 32
+"""Number of plain calls after a failed recording. It doubles with each further failure."""
+_MAX_SIGNATURES = 256
+"""Number of recent kinds of calls without a graph whose calls are counted."""
+_MAX_IDLE_CALLS = 1000
+"""Number of other calls after which a graph no longer counts as in use, about three intervals."""
+_MAX_MEMORY_FRACTION = 0.3
+"""Largest fraction of a card's memory that graphs may take, with their arguments and scratch."""
 _MIN_FREE_BYTES = 1e9
 """Free memory of a card below which nothing is recorded. During a recording, torch cannot give its
-cache back, so another thread would run out of memory."""
+cache back."""
 _MAX_PIXELS = 2_500_000
 """Largest area of an argument, in pixels. Larger tensors keep a GPU busy without a graph, which
 would hold on to their memory."""
@@ -35,89 +43,188 @@ _MAX_CONSTANTS = 256
 """Number of results that a function under `cache_constant` keeps."""
 
 type _Arguments = tuple[tuple[Any, ...], dict[str, Any]]
+type _Tensors = dict[int, Tensor]
+"""The distinct tensors in a value, by their `id`."""
 
-_constants: ContextVar[list[object] | None] = ContextVar("constants", default=None)
-"""The cached tensors that the running `replayable` function has used. None outside of such."""
+_active: ContextVar[GraphCache | None] = ContextVar("graphs", default=None)
+"""The cache for the next call. None within a `replayable` function, which is replayed whole."""
+_constants: ContextVar[list[object]] = ContextVar("constants")
+"""The cached tensors that the running `replayable` function has used."""
 _lock = Lock()
-"""Guards `_graphs`, and the scratch memory that the graphs of a device share."""
+"""Guards all caches. A replay overwrites its graph's tensors, and recordings share a stream."""
 
 
 class _Graph:
     """A recorded call, with the tensors that the call reads and writes."""
 
-    def __init__(self, function: Callable[..., Any], arguments: _Arguments) -> None:
-        self._inputs: list[Tensor] = []
+    def __init__(self, function: Callable[..., Any], arguments: _Arguments, pool: object) -> None:
         self._constants: list[object] = []  # a graph does not keep its operands alive
-        _describe(arguments, self._inputs)
-        self.device = self._inputs[0].device
+        arguments, self._pool, self.last_use = _clone(arguments), pool, 0
+        self._inputs = [*_list_tensors(arguments).values()]
+        self.byte_count = sum(tensor.nbytes for tensor in self._inputs)
 
         def call() -> Any:
             self._inputs[0].new_zeros(1)  # torch warns of a graph without any kernel
             return _run(function, arguments, self._constants)
 
         self._outputs = self._record(call)
-        tensors = [*self._inputs]
-        _describe(self._outputs, tensors)
-        self.byte_count = sum(tensor.nbytes for tensor in tensors)
 
     def replay(self, tensors: list[Tensor]) -> Any:
         """Returns the result of the call for other values of its tensors."""
-        for target, tensor in zip(self._inputs, tensors, strict=True):
-            target.copy_(tensor)
+        torch._foreach_copy_(self._inputs, tensors)
         self._graph.replay()
-        return map_tensors(torch.clone, self._outputs)
+        return _clone(self._outputs)
 
     def _record(self, call: Callable[[], Any]) -> Any:
-        others = (x for x in _graphs.values() if isinstance(x, _Graph) and x.device == self.device)
-        pool = next((other._graph.pool() for other in others), None)
         self._graph: Any = torch.cuda.CUDAGraph()
-        # Unlike `torch.cuda.graph`, this neither waits for other threads nor empties the cache.
-        with torch.cuda.device(self.device), torch.cuda.stream(_get_stream(self.device)):
-            self._graph.capture_begin(pool, capture_error_mode="thread_local")
-            try:
-                return call()
-            finally:
-                self._graph.capture_end()
+        device, collects = self._inputs[0].device, gc.isenabled()
+        gc.disable()  # freeing another graph would end the recording
+        try:
+            # Unlike `torch.cuda.graph`, this neither waits for the GPU nor empties the cache.
+            with torch.cuda.device(device), torch.cuda.stream(_get_stream(device)):
+                self._graph.capture_begin(self._pool, capture_error_mode="thread_local")
+                try:
+                    return call()
+                finally:
+                    self._graph.capture_end()
+        finally:
+            if collects:
+                gc.enable()
 
 
-_graphs: OrderedDict[Hashable, _Graph | int] = OrderedDict()
-"""Signature of a call → its graph, or else the number of such calls so far. Oldest first."""
+class GraphCache:
+    """The graphs of one engine, which end with it. They share one pool of scratch memory."""
+
+    _all: ClassVar[WeakSet[GraphCache]] = WeakSet()
+
+    def __init__(self, device: torch.device) -> None:
+        self._device = device
+        # With cudaMallocAsync, a graph's results have no memory until it is replayed.
+        self._is_usable = is_cuda(device) and torch.cuda.get_allocator_backend() == "native"
+        self._may_record = True
+        self._graphs: dict[Hashable, _Graph] = {}
+        self._countdowns: OrderedDict[Hashable, tuple[int, int]] = OrderedDict()
+        """Signature → the plain calls until its recording, and those after a failure."""
+        self._pool: object = None
+        self._scratch_bytes = self._call_count = 0
+        with _lock:
+            self._all.add(self)
+
+    def __len__(self) -> int:
+        return len(self._graphs)
+
+    @contextmanager
+    def activate(self) -> Iterator[None]:
+        """Lets the `replayable` functions in the block use this cache."""
+        token = _active.set(self if self._is_usable else None)
+        try:
+            yield
+        finally:
+            _active.reset(token)
+
+    def call(self, function: Callable[..., Any], arguments: _Arguments) -> Any:
+        """Returns the result of a function, from its graph if there is one by now."""
+        found: _Tensors = {}
+        signature = function, _describe(arguments, found)
+        tensors = [*found.values()]
+        if not _can_replay(tensors):
+            return function(*arguments[0], **arguments[1])
+        with _lock:
+            self._call_count += 1
+            graph = self._graphs.get(signature) or self._record(signature, function, arguments)
+            if graph:
+                graph.last_use = self._call_count
+                return graph.replay(tensors)
+        # As in a replay, all tensors are copied, since their layout decides the order of sums.
+        return _clone(_run(function, _clone(arguments), []))
+
+    def give_up(self) -> bool:
+        """Frees all graphs on the device, and records no more. Returns whether there were any."""
+        with _lock:
+            caches = [other for other in self._all if other._device == self._device and len(other)]
+            for other in caches:
+                other._clear()
+            self._may_record = False
+        return bool(caches)
+
+    def _record(
+        self, signature: Hashable, function: Callable[..., Any], arguments: _Arguments
+    ) -> _Graph | None:
+        """Returns a new graph of a call, if the call has been repeated, and the card has room."""
+        first = _CALLS_BEFORE_REPLAY, _CALLS_BEFORE_RETRY
+        remaining, delay = self._countdowns.pop(signature, first)
+        if len(self._countdowns) >= _MAX_SIGNATURES:
+            self._countdowns.popitem(last=False)
+        if remaining or not self._may_record:
+            self._countdowns[signature] = remaining - 1, delay
+            return None
+        try:
+            self._add_graph(signature, function, arguments)
+        except RuntimeError as error:  # such as too little memory; plain calls still work
+            logger.info("cannot replay %s: %s", function.__name__, error)
+            self._countdowns[signature] = delay, 2 * delay
+            self._clear()  # only that frees the scratch memory; the others are recorded again
+        return self._graphs.get(signature)
+
+    def _add_graph(
+        self, signature: Hashable, function: Callable[..., Any], arguments: _Arguments
+    ) -> None:
+        """Records a call in place of idle graphs. Raises RuntimeError if there is no room."""
+        for key, graph in [*self._graphs.items()]:
+            if self._call_count - graph.last_use > _MAX_IDLE_CALLS:
+                del self._graphs[key]
+        if not self._graphs:
+            self._pool, self._scratch_bytes = torch.cuda.graph_pool_handle(), 0
+        if torch.cuda.mem_get_info(self._device)[0] < _MIN_FREE_BYTES:
+            torch.cuda.empty_cache()
+        free_bytes, total_bytes = torch.cuda.mem_get_info(self._device)
+        if free_bytes < _MIN_FREE_BYTES:
+            raise torch.OutOfMemoryError("the card is nearly full")
+        reserved_bytes = torch.cuda.memory_reserved(self._device)
+        self._graphs[signature] = _Graph(function, arguments, self._pool)
+        self._scratch_bytes += torch.cuda.memory_reserved(self._device) - reserved_bytes
+        byte_count = sum(x._count_bytes() for x in self._all if x._device == self._device)
+        if byte_count > _MAX_MEMORY_FRACTION * total_bytes:
+            raise torch.OutOfMemoryError("the graphs would exceed their share of the card")
+
+    def _count_bytes(self) -> int:
+        return self._scratch_bytes + sum(graph.byte_count for graph in self._graphs.values())
+
+    def _clear(self) -> None:
+        self._graphs.clear()
+        self._scratch_bytes = 0
 
 
 def replayable[FunctionT: Callable[..., Any]](function: FunctionT) -> FunctionT:
-    """Returns a function whose repeated calls on CUDA are replayed.
+    """Returns a function whose repeated calls are replayed while a `GraphCache` is active.
 
     The function must have no side effects, and must neither read from the device nor upload to it,
-    except through `cache_constant`. Tensors may be passed in tuples, lists and dicts. A call is
-    repeated if the tensors have the same shapes, and all other arguments are equal.
+    except through `cache_constant`. Tensors may be passed in tuples, lists, dicts and `Movable`
+    objects. A call is repeated if the tensors have the same shapes, and all else is equal.
     """
 
     @wraps(function)
     def call(*positional: Any, **keywords: Any) -> Any:
-        if _constants.get() is not None:  # the caller is replayed as a whole
+        if (graphs := _active.get()) is None:
             return function(*positional, **keywords)
-        tensors: list[Tensor] = []
-        arguments = positional, keywords
-        signature = function, _describe(arguments, tensors)
-        if not _can_replay(tensors):
+        return graphs.call(function, (positional, keywords))
+
+    return cast(FunctionT, call)
+
+
+def retry_without_graphs[FunctionT: Callable[..., Any]](function: FunctionT) -> FunctionT:
+    """Returns a function that frees the graphs, and is called again, if the card runs full."""
+
+    @wraps(function)
+    def call(*positional: Any, **keywords: Any) -> Any:
+        try:
             return function(*positional, **keywords)
-        with _lock:
-            entry = _graphs.pop(signature, 0)
-            _graphs[signature] = entry if isinstance(entry, _Graph) else entry + 1
-            if len(_graphs) > _MAX_SIGNATURES:
-                _graphs.popitem(last=False)
-            if isinstance(entry, _Graph):
-                return entry.replay(tensors)
-        # As in a replay, all tensors are copied, since their layout decides the order of sums.
-        arguments = map_tensors(torch.clone, arguments)
-        result = map_tensors(torch.clone, _run(function, arguments, []))
-        if entry + 1 == _CALLS_BEFORE_REPLAY:
-            with _lock:
-                try:
-                    _add_graph(signature, function, arguments, tensors[0].device)
-                except RuntimeError as error:  # such as too little memory; plain calls still work
-                    logger.info("cannot replay %s: %s", function.__name__, error)
-        return result
+        except RuntimeError as error:
+            graphs = _active.get()
+            if graphs is None or not (is_out_of_gpu_memory(error) and graphs.give_up()):
+                raise
+        logger.info("going on without CUDA graphs, since the card is full")
+        return function(*positional, **keywords)
 
     return cast(FunctionT, call)
 
@@ -128,72 +235,63 @@ def cache_constant[FunctionT: Callable[..., Any]](function: FunctionT) -> Functi
 
     @wraps(function)
     def get(*arguments: Hashable) -> Any:
-        value = cached(*arguments)
-        if (used := _constants.get()) is not None:
-            used.append(value)
-        return value
+        return keep_for_replay(cached(*arguments))
 
     return cast(FunctionT, get)
+
+
+def keep_for_replay[ValueT](value: ValueT) -> ValueT:
+    """Returns a value from a cache, whose tensors then last as long as any graph that uses them."""
+    _constants.get([]).append(value)
+    return value
 
 
 @cache_constant
 def channel_values(values: tuple[float, ...], device: torch.device) -> Tensor:
     """Returns one value for each channel of an image, (1, C, 1, 1). Do not modify the result."""
-    return torch.tensor(values, dtype=torch.float32, device="cpu").view(1, -1, 1, 1).to(device)
-
-
-def free_graphs() -> None:
-    """Frees all graphs and their memory, unless a graph is being recorded or replayed."""
-    if _lock.acquire(blocking=False):  # the garbage collector may call this at any point
-        _graphs.clear()
-        _lock.release()
-
-
-def _add_graph(
-    signature: Hashable, function: Callable[..., Any], arguments: _Arguments, device: torch.device
-) -> None:
-    """Records a call if the card has room, and drops the oldest graphs beyond their budget."""
-    if torch.cuda.mem_get_info(device)[0] < _MIN_FREE_BYTES:
-        torch.cuda.empty_cache()
-    free_bytes, total_bytes = torch.cuda.mem_get_info(device)
-    if free_bytes < _MIN_FREE_BYTES:
-        return
-    _graphs[signature] = _Graph(function, arguments)
-    byte_count = 0
-    for key, graph in [*reversed(_graphs.items())]:
-        if isinstance(graph, _Graph) and graph.device == device:
-            byte_count += graph.byte_count
-            if byte_count > _MAX_MEMORY_FRACTION * total_bytes:
-                del _graphs[key]
+    return move(torch.tensor(values, dtype=torch.float32, device="cpu").view(1, -1, 1, 1), device)
 
 
 def _can_replay(tensors: list[Tensor]) -> bool:
-    if not (tensors and _is_cuda(tensors[0])):
+    if not (tensors and is_cuda(tensors[0].device)):
         return False
     return all(tensor.shape[-2:].numel() <= _MAX_PIXELS for tensor in tensors)
-
-
-def _is_cuda(tensor: Tensor) -> bool:
-    return tensor.is_cuda
 
 
 def _run(function: Callable[..., Any], arguments: _Arguments, used: list[object]) -> Any:
     """Calls a function, without replaying the calls within, and adds its constants to `used`."""
     context = copy_context()
+    context.run(_active.set, None)
     context.run(_constants.set, used)
     return context.run(function, *arguments[0], **arguments[1])
 
 
-def _describe(value: Any, tensors: list[Tensor]) -> Hashable:
+def _clone(value: Any) -> Any:
+    """Returns a value with a copy of each distinct tensor."""
+    copies = {key: tensor.clone() for key, tensor in _list_tensors(value).items()}
+    return map_tensors(lambda tensor: copies[id(tensor)], value)
+
+
+def _list_tensors(value: Any) -> _Tensors:
+    tensors: _Tensors = {}
+    map_tensors(lambda tensor: tensors.setdefault(id(tensor), tensor), value)
+    return tensors
+
+
+def _describe(value: Any, tensors: _Tensors) -> Hashable:
     """Returns all of a value but the numbers in its tensors, which are added to `tensors`."""
     if isinstance(value, Tensor):
-        tensors.append(value)
+        if id(value) in tensors:
+            return Tensor, [*tensors].index(id(value))
+        tensors[id(value)] = value
         return value.shape, value.stride(), value.dtype, value.device
+    if isinstance(value, Movable):
+        value = vars(value)
     if isinstance(value, dict):
         value = [*value.items()]
     if isinstance(value, tuple | list):
         return tuple([_describe(item, tensors) for item in value])
-    return value
+    return type(value), value  # 2 equals 2.0, but can give another dtype
 
 
 @cache

@@ -6,6 +6,7 @@ from typing import NamedTuple
 import torch
 from torch import Tensor
 
+from vidstyle.ops.filters import is_blank
 from vidstyle.ops.replay import channel_values
 from vidstyle.ops.resize import resize, size_of
 
@@ -32,14 +33,15 @@ class StyleBlend(NamedTuple):
     def split(self, mask: Tensor) -> list[tuple[Sequence[float], Tensor]]:
         """Splits a mask, (1, 1, H, W), into pairs of uniform style weights and their region's mask.
 
-        A per-pixel blend gives a pair for each style that exceeds `MIN_STYLE_COVERAGE`.
+        A per-pixel blend gives a pair for each style, except on a CPU for those that cover no
+        more than `MIN_STYLE_COVERAGE`.
         """
         if self.masks is None:
             return [(self.weights, mask)]
         masks = self.weight_maps(mask) * mask
         one_hot = torch.eye(len(masks)).tolist()
         pairs = zip(one_hot, masks[:, None], strict=True)
-        return [(weights, part) for weights, part in pairs if part.mean() > MIN_STYLE_COVERAGE]
+        return [pair for pair in pairs if not is_blank(pair[1].mean() > MIN_STYLE_COVERAGE)]
 
     def transform(self, function: Callable[[Tensor], Tensor]) -> StyleBlend:
         """Returns the blend with a function, such as a resize or crop, applied to its masks."""

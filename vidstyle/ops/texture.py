@@ -81,9 +81,3 @@ def draw_indices(weights: Tensor, uniform: Tensor) -> Tensor:
     cumulative = weights.numpy().cumsum()
     cumulative /= cumulative[-1]
     return torch.from_numpy(cumulative.searchsorted(uniform.numpy()))
-
-
-@primitive
-def list_needed(mask: Tensor) -> Tensor:
-    """Returns the indices of the nonzero values of a mask, (N,). On a GPU, returns all indices."""
-    return mask.nonzero()[:, 0]

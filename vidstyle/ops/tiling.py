@@ -9,11 +9,12 @@ import cv2
 import numpy as np
 import torch
 
-from vidstyle.ops.dispatch import primitive
+from vidstyle.ops.convert import move
+from vidstyle.ops.dispatch import is_cheap_to_read
 from vidstyle.ops.replay import cache_constant
 from vidstyle.ops.resize import size_of
 from vidstyle.progress import StepCallback, ignore_progress, sub_progress
-from vidstyle.types import AnyArray, BoolMask, Region, Size
+from vidstyle.types import AnyArray, Region, Size
 
 MAX_TILE_PIXELS = 300_000
 """Largest area of a tile, in pixels and before rounding, for refinement and patch replacement. The
@@ -50,20 +51,12 @@ def split_into_tiles(
         may_cover_all: whether the tiles only save time. A GPU then gets the tiles of the whole
             image, whose shapes repeat, and need not be waited for.
     """
-    binary = peek_mask(mask) if may_cover_all else _read_mask(mask)
+    binary = None
+    if is_cheap_to_read(mask) or not may_cover_all:
+        binary = (mask[0, 0] > 0).cpu().numpy()
     if binary is None or binary.all():  # a whole image is always split alike
         return [*_split_image(size_of(mask), max_pixels, overhead)]
     return _split_mask(binary.view(np.uint8), max_pixels, is_rounded, overhead)
-
-
-@primitive
-def peek_mask(mask: torch.Tensor) -> BoolMask | None:
-    """Returns the positive pixels of a mask, (H, W), or None if the mask is on a GPU."""
-    return _read_mask(mask)
-
-
-def _read_mask(mask: torch.Tensor) -> BoolMask:
-    return (mask[0, 0] > 0).cpu().numpy()
 
 
 @lru_cache
@@ -197,4 +190,4 @@ def _ramp(span: slice, length: int, device: torch.device) -> torch.Tensor:
         ramp[:_MARGIN_PX] = rise
     if span.stop < length:
         ramp[-_MARGIN_PX:] = rise.flip(0)
-    return ramp.to(device)
+    return move(ramp, device)

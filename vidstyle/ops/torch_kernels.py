@@ -5,7 +5,7 @@ read from the device, give the same bytes in every run on CUDA, and avoid what M
 """
 
 import math
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import reduce
 
 import cv2
@@ -14,18 +14,20 @@ import torch
 from torch import Tensor
 from torch.nn import functional
 
+from vidstyle.ops.convert import move
 from vidstyle.ops.replay import cache_constant, channel_values
 from vidstyle.ops.resize import size_of
 from vidstyle.ops.sinkhorn import find_best_matches
 from vidstyle.ops.texture import Texture
-from vidstyle.ops.warp import resize_flow
-from vidstyle.types import Size
+from vidstyle.types import AnyArray, Size
 
 _MAX_SHRINK_FACTOR = 32
 """Largest factor by which torch's antialiasing shrinks a side. CUDA's raises an error above a
 factor of 47 (pytorch/pytorch#103589)."""
 _LANCZOS_MIDPOINT_TAPS = -0.01263, 0.05976, -0.16601, 0.61888, 0.61888, -0.16601, 0.05976, -0.01263
 """Lanczos filter with four lobes that interpolates midway between a pixel and the next pixel."""
+_MAX_JOINT_TAPS = 9
+"""Largest side of a separable filter that is applied in one pass instead of two."""
 _BILINEAR_FRACTION = 0.22
 """Weight of bilinear interpolation in a warp of strokes. Bicubic interpolation alone raises their
 contrast, which adds up to ringing in a dozen warps."""
@@ -75,11 +77,13 @@ def differentiate(image: Tensor, is_smoothed: bool = True) -> tuple[Tensor, Tens
 
 
 def grow_mask(mask: Tensor, radius: int) -> Tensor:
-    return _dilate(mask.float(), radius, radius).to(mask.dtype)
+    return _dilate(mask, radius, radius)
 
 
 def shrink_mask(mask: Tensor, radius: int) -> Tensor:
-    return _dilate(-mask.float(), radius, radius).neg_().to(mask.dtype)
+    if mask.dtype == torch.uint8:
+        return _reduce_squares(mask, radius, radius, torch.minimum)
+    return _dilate(-mask, radius, radius).neg_()
 
 
 def close_mask(mask: Tensor, diameter: int) -> Tensor:
@@ -91,14 +95,6 @@ def close_mask(mask: Tensor, diameter: int) -> Tensor:
     for _ in range(2):  # a dilation, and then an erosion
         closed = -reduce(torch.maximum, (_dilate(closed, *pair) for pair in radii))
     return closed / 255
-
-
-def is_blank(values: Tensor) -> bool:
-    return False
-
-
-def peek_mask(mask: Tensor) -> None:
-    return None
 
 
 def measure_angles(vectors: Tensor) -> Tensor:
@@ -127,17 +123,25 @@ def _convolve(image: Tensor, row_taps: Sequence[float], column_taps: Sequence[fl
     groups = max(count, 2)
     if planes.shape[:2] != (1, groups):
         planes = planes.view(1, count, *size_of(planes)).expand(1, groups, -1, -1)
-    for taps, shape in (row_taps, (1, -1)), (column_taps, (-1, 1)):
-        if len(taps) > 1:
-            weights = _repeat_taps(tuple(taps), (groups, 1, *shape), image.device)
-            planes = functional.conv2d(planes, weights, groups=groups)
+    passes = [(row_taps, [1]), ([1], column_taps)]
+    if min(len(row_taps), len(column_taps)) == 1 or len(row_taps) <= _MAX_JOINT_TAPS:
+        passes = [(row_taps, column_taps)]
+    for row, column in passes:
+        weights = _repeat_taps(tuple(row), tuple(column), groups, image.device)
+        planes = functional.conv2d(planes, weights, groups=groups)
     return planes if planes.shape == image.shape else planes[:, :count].view(image.shape)
 
 
 @cache_constant
-def _repeat_taps(taps: tuple[float, ...], shape: tuple[int, ...], device: torch.device) -> Tensor:
-    """Returns the weights of a convolution that applies the same taps to each channel."""
-    return channel_values(shape[0] * taps, device).view(shape)
+def _repeat_taps(
+    row: tuple[float, ...], column: tuple[float, ...], groups: int, device: torch.device
+) -> Tensor:
+    """Returns the weights of a convolution that applies the same filter to each channel."""
+    return _upload(np.tile(np.outer(column, row).astype(np.float32), (groups, 1, 1, 1)), device)
+
+
+def _upload(array: AnyArray, device: torch.device) -> Tensor:
+    return move(torch.from_numpy(array), device)
 
 
 def _reflect(image: Tensor, width: int, height: int) -> Tensor:
@@ -152,12 +156,32 @@ def _reflect(image: Tensor, width: int, height: int) -> Tensor:
 @cache_constant
 def _list_reflections(length: int, before: int, after: int, device: torch.device) -> Tensor:
     """Returns the indices that pad an axis by reflection, also beyond the axis's own length."""
-    return torch.from_numpy(np.pad(np.arange(length), (before, after), "reflect")).to(device)
+    return _upload(np.pad(np.arange(length), (before, after), "reflect"), device)
 
 
 def _dilate(values: Tensor, x_radius: int, y_radius: int) -> Tensor:
+    if values.dtype == torch.uint8:  # pooling would write 64-bit indices for the large planes
+        return _reduce_squares(values, x_radius, y_radius, torch.maximum)
+    if max(x_radius, y_radius) <= _MAX_JOINT_TAPS // 2:
+        sides = 2 * y_radius + 1, 2 * x_radius + 1
+        return functional.max_pool2d(values, sides, 1, (y_radius, x_radius))
     rows = functional.max_pool2d(values, (1, 2 * x_radius + 1), 1, (0, x_radius))
     return functional.max_pool2d(rows, (2 * y_radius + 1, 1), 1, (y_radius, 0))
+
+
+def _reduce_squares(
+    values: Tensor, x_radius: int, y_radius: int, choose: Callable[[Tensor, Tensor], Tensor]
+) -> Tensor:
+    """Returns the maximum or the minimum of uint8 values in a window, by doubling its sides."""
+    padding = x_radius, x_radius, y_radius, y_radius
+    values = functional.pad(values, padding, value=255 * (choose is torch.minimum))
+    for axis, radius in (3, x_radius), (2, y_radius):
+        covered = 1
+        while step := min(covered, 2 * radius + 1 - covered):
+            length = values.shape[axis] - step
+            values = choose(values.narrow(axis, 0, length), values.narrow(axis, step, length))
+            covered += step
+    return values
 
 
 def _cast(values: Tensor, dtype: torch.dtype) -> Tensor:
@@ -171,7 +195,7 @@ def _cast(values: Tensor, dtype: torch.dtype) -> Tensor:
 def resample(image: Tensor, size: Size, mode: str = "bicubic") -> Tensor:
     if size_of(image) == size:
         return image
-    values = image.float().contiguous()
+    values = image.to(torch.float32, memory_format=torch.contiguous_format).contiguous()
     if mode == "area" or (mode == "bicubic" and math.prod(size) < math.prod(size_of(image))):
         (rows, extra_rows), (columns, extra_columns) = map(
             divmod, size_of(image), size, strict=True
@@ -181,6 +205,10 @@ def resample(image: Tensor, size: Size, mode: str = "bicubic") -> Tensor:
         return _cast(functional.avg_pool2d(values, (rows, columns)), image.dtype)
     mode = "nearest-exact" if mode == "nearest" else mode
     return _cast(functional.interpolate(values, size, mode=mode), image.dtype)
+
+
+def pool(image: Tensor, size: Size) -> Tensor:
+    return resample(image, size, "area")
 
 
 def interpolate(image: Tensor, size: Size, mode: str) -> Tensor:
@@ -221,7 +249,7 @@ def _plan_resize(old: int, new: int, mode: str, device: torch.device) -> tuple[T
     weights *= (indices >= 0) & (indices < old)
     weights = (weights / weights.sum(axis=1, keepdims=True)).astype(np.float32)
     indices = indices.clip(0, old - 1)
-    return torch.from_numpy(indices).to(device), torch.from_numpy(weights).to(device)
+    return _upload(indices, device), _upload(weights, device)
 
 
 def oversample(image: Tensor) -> Tensor:
@@ -229,72 +257,88 @@ def oversample(image: Tensor) -> Tensor:
 
 
 def warp_oversampled(oversampled: Tensor, flow: Tensor) -> Tensor:
-    return sample(oversampled, resize_flow(flow, size_of(oversampled)), "mixed")
+    offsets = resample(
+        flow * _scale_grid(size_of(flow), flow.device), size_of(oversampled), "bilinear"
+    )
+    return _sample_by(oversampled, offsets, "mixed")
 
 
 def sample(
     values: Tensor, flow: Tensor, mode: str = "bilinear", fill: float | None = None
 ) -> Tensor:
-    source, positions = values.float(), _find_positions(flow)
+    return _sample_by(values, flow * _scale_grid(size_of(flow), flow.device), mode, fill)
+
+
+def _sample_by(values: Tensor, offsets: Tensor, mode: str, fill: float | None = None) -> Tensor:
+    """Carries out `sample` for a flow in the units of a grid, which is overwritten."""
+    is_moved, source = offsets.any(dim=1, keepdim=True), values.float()
+    columns, rows = _list_coordinates(size_of(offsets), mode == "lanczos", offsets.device)
+    offsets[:, 0].add_(columns)
+    offsets[:, 1].add_(rows)
     if mode == "lanczos":  # at twice the size, four taps lose as little detail as Lanczos's eight
-        source, positions, mode = _insert_midpoints(source), 2 * positions, "mixed"
-    positions = positions.movedim(1, 3)
-    if fill is None:
-        warped = _sample_at(source, positions, mode, "border")
+        source, mode = _insert_midpoints(source), "mixed"
+    grid = offsets.movedim(1, 3)
+    if fill is not None:
+        warped = functional.grid_sample(source - fill, grid, mode, "zeros", False).add_(fill)
+    elif mode == "mixed":
+        warped = functional.grid_sample(source, grid, "bicubic", "border", False)
+        soft = functional.grid_sample(source, grid, "bilinear", "border", False)
+        warped.lerp_(soft, _BILINEAR_FRACTION)
     else:
-        warped = fill + _sample_at(source - fill, positions, mode, "zeros")
+        warped = functional.grid_sample(source, grid, mode, "border", False)
     # The grid's coordinates are rounded, so a resting pixel would drift.
-    is_moved = flow.any(dim=1, keepdim=True)
     return torch.where(is_moved, _cast(warped, values.dtype), values)
 
 
 def out_of_view_mask(flow: Tensor, tolerance: float = 0.5) -> Tensor:
-    positions = _find_positions(flow)
-    sides = channel_values(size_of(flow)[::-1], flow.device)
-    return ((positions < -tolerance) | (positions > sides - 1 + tolerance)).any(dim=1, keepdim=True)
-
-
-def _find_positions(flow: Tensor) -> Tensor:
-    """Returns the (x, y) at which each vector of a flow ends, (1, 2, H, W) in pixels."""
-    columns, rows = _list_coordinates(size_of(flow), flow.device)
-    return (flow + columns).add_(rows)
+    lower, upper = _bound_flow(size_of(flow), tolerance, flow.device)
+    return (flow.clamp(lower, upper) != flow).any(dim=1, keepdim=True)
 
 
 @cache_constant
-def _list_coordinates(size: Size, device: torch.device) -> tuple[Tensor, Tensor]:
-    """Returns (x, 0) for each column, (1, 2, 1, W), and (0, y) for each row, (1, 2, H, 1)."""
-    rows, columns = (np.arange(side, dtype=np.float32) for side in size)
-    x, y = np.stack([columns, 0 * columns])[:, None], np.stack([0 * rows, rows])[..., None]
-    return torch.from_numpy(x[None]).to(device), torch.from_numpy(y[None]).to(device)
+def _bound_flow(size: Size, tolerance: float, device: torch.device) -> tuple[Tensor, Tensor]:
+    """Returns the smallest and the largest flow, (1, 2, H, W), that stays within an image."""
+    positions = np.indices(size, np.float32)[None, ::-1]
+    lower, upper = -positions - tolerance, positions[..., ::-1, ::-1] + tolerance
+    return _upload(lower, device), _upload(upper, device)
 
 
-def _sample_at(image: Tensor, positions: Tensor, mode: str, border: str) -> Tensor:
-    """Samples an image at positions, (1, h, w, 2) as (x, y) in pixels."""
-    sides = channel_values(size_of(image)[::-1], image.device).flatten()
-    grid = (2 * positions).add_(1).div_(sides).sub_(1)
-    if mode != "mixed":
-        return functional.grid_sample(image, grid, mode, border, False)
-    sharp = functional.grid_sample(image, grid, "bicubic", border, False)
-    soft = functional.grid_sample(image, grid, "bilinear", border, False)
-    return sharp.lerp_(soft, _BILINEAR_FRACTION)
+def _scale_grid(size: Size, device: torch.device) -> Tensor:
+    """Returns the factors, (1, 2, 1, 1), from pixels to the units of `grid_sample`."""
+    return channel_values((2 / size[1], 2 / size[0]), device)
+
+
+@cache_constant
+def _list_coordinates(size: Size, is_doubled: bool, device: torch.device) -> tuple[Tensor, Tensor]:
+    """Returns the grid's x of each column, (W,), and y of each row, (H, 1).
+
+    Args:
+        is_doubled: whether the grid refers to the result of `_insert_midpoints`.
+    """
+    offset = 0.5 if is_doubled else 1
+    y, x = (np.float32((2 * np.arange(side) + offset) / side - 1) for side in size)
+    return _upload(np.asarray(x), device), _upload(np.asarray(y)[:, None], device)
 
 
 def _insert_midpoints(image: Tensor) -> Tensor:
-    """Inserts an interpolated row and column between all rows and columns of an image."""
+    """Inserts an interpolated row and column after each row and column of an image."""
     between = _convolve(image, _LANCZOS_MIDPOINT_TAPS, [1])
     image = torch.stack([image, between], dim=4).flatten(3)
     between = _convolve(image, [1], _LANCZOS_MIDPOINT_TAPS)
-    return torch.stack([image, between], dim=3).flatten(2, 3)[..., :-1, :-1]
+    return torch.stack([image, between], dim=3).flatten(2, 3)
 
 
 # Pixels -------------------------------------------------------------------------------------------
 
 
 def to_unit_range(pixels: Tensor) -> Tensor:
-    return (pixels.float().contiguous() / 255).clamp_(0, 1)
+    image = (pixels / 255).contiguous()
+    return image if pixels.dtype == torch.uint8 else image.clamp_(0, 1)
 
 
 def to_pixels(image: Tensor, dtype: torch.dtype, scale: float = 255) -> Tensor:
+    if dtype == torch.uint8 and scale == 1:
+        return image.clamp(0, 255).round_().byte()
     return _cast(image.float() * scale, dtype)
 
 
@@ -303,7 +347,7 @@ def to_luma(image: Tensor) -> Tensor:
 
 
 def to_luminance(pixels: Tensor) -> Tensor:
-    return _cast(pixels.float().mean(dim=1, keepdim=True), pixels.dtype)
+    return _cast(pixels.mean(dim=1, keepdim=True, dtype=torch.float32), pixels.dtype)
 
 
 def convert_colors(image: Tensor, space: str) -> Tensor:
@@ -340,13 +384,12 @@ def add_weighted(
     offset: float = 0,
     as_float: bool = False,
 ) -> Tensor:
-    total = first.to(torch.float32, copy=True).mul_(weight)
-    total.add_(second, alpha=second_weight).add_(offset)
+    if not offset and weight + second_weight == 1 and first.dtype == second.dtype != torch.uint8:
+        return first.lerp(second, second_weight)
+    total = torch.add(channel_values((offset,), first.device), first, alpha=weight)
+    if second_weight:
+        total.add_(second, alpha=second_weight)
     return total if as_float else _cast(total, first.dtype)
-
-
-def subtract_exactly(first: Tensor, second: Tensor) -> Tensor:
-    return first.float() - second
 
 
 def add_change(pixels: Tensor, change: Tensor) -> Tensor:
@@ -355,11 +398,12 @@ def add_change(pixels: Tensor, change: Tensor) -> Tensor:
 
 def blend_images(start: Tensor, end: Tensor, alpha: Tensor) -> Tensor:
     alpha = resample(alpha, size_of(start), "bilinear")
-    return _cast(start.to(alpha.dtype, copy=True).lerp_(end.float(), alpha), start.dtype)
+    return _cast(torch.lerp(start.float(), end.float(), alpha), start.dtype)
 
 
 def _mix_channels(image: Tensor, weights: tuple[float, ...]) -> Tensor:
-    return (image * channel_values(weights, image.device)).sum(dim=1, keepdim=True)
+    planes = image.float().flatten(2)[0]
+    return (channel_values(weights, image.device).view(1, 3) @ planes).view_as(image[:, :1])
 
 
 # Patches ------------------------------------------------------------------------------------------
@@ -378,7 +422,9 @@ def create_texture(image: Tensor) -> Texture:
 
 
 def sample_texture(positions: Tensor, texture: Texture) -> Tensor:
-    samples = _sample_at(texture.pixels, positions[None], "bilinear", "reflection")
+    scale = _scale_grid(size_of(texture.pixels), positions.device).view(2)
+    grid = torch.addcmul(scale / 2 - 1, positions[None], scale)
+    samples = functional.grid_sample(texture.pixels, grid, "bilinear", "reflection", False)
     return samples[0].movedim(0, 2).flatten(1)
 
 
@@ -398,7 +444,3 @@ def draw_indices(weights: Tensor, uniform: Tensor) -> Tensor:
     # CUDA's cumulative sums of floats vary between runs.
     cumulative = (weights / weights.sum().clamp_min(1e-20) * 2**38).long().cumsum(dim=0)
     return torch.searchsorted(cumulative, (uniform * 2**24).long() * cumulative[-1] // 2**24)
-
-
-def list_needed(mask: Tensor) -> Tensor:
-    return torch.arange(len(mask), device=mask.device)

@@ -6,6 +6,7 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from vidstyle.concurrency import keep_threads
 from vidstyle.config.loading import Presets
 from vidstyle.config.settings import Settings
 from vidstyle.console import ProgressBar
@@ -95,6 +96,7 @@ def to_progress(progress: Progress | bool) -> Progress:
 
 
 @translate_memory_errors()
+@keep_threads()
 def run_job(
     job: Job,
     progress: Progress,

@@ -1,9 +1,10 @@
 """Saves stylized frames in background threads, while the optimiser continues."""
 
+from collections import deque
 from collections.abc import Callable, Iterable
-from concurrent.futures import Future, wait
+from concurrent.futures import Future
 
-from vidstyle.concurrency import TaskQueue, thread_count
+from vidstyle.concurrency import TaskQueue
 from vidstyle.pipeline.workspace.checkpoints import to_arrays
 from vidstyle.pipeline.workspace.frame_store import FrameStore
 from vidstyle.progress import timed
@@ -37,37 +38,39 @@ def save_frames(
             `frames` ends.
     """
 
-    def save(result: StylizedFrame, previous: Future[_Saved] | None) -> _Saved:
-        index = result.frame.index
-        if index not in finished:
+    def save_frame(result: StylizedFrame) -> None:
+        if result.frame.index not in finished:
             with timed("saving"):
                 if store.layout.is_kept:
                     store.save_proof(result.frame)
-                store.save_frame(index, result.image)
-        if previous is not None:
-            previous.result()  # a checkpoint implies that all earlier frames are on disk
+                store.save_frame(result.frame.index, result.image)
+
+    def save_checkpoint(result: StylizedFrame, _: None) -> _Saved:
+        index = result.frame.index
         if result.checkpoint is not None and index in segment:
             with timed("saving"):
                 store.save_checkpoint(index, to_arrays(result.checkpoint), segment)
         return index, result.image
 
-    def report(saved: Iterable[_Saved]) -> None:
-        for index, image in saved:
+    def report(max_pending: int) -> None:
+        while pending and (len(pending) > max_pending or pending[0].done()):
+            index, image = pending.popleft().result()
             if index not in finished:
                 on_frame(index, image)
 
-    finished = store.finished_frames()
-    last: Future[_Saved] | None = None
-    with TaskQueue[_Saved](thread_count()) as tasks:
+    finished, pending = store.finished_frames(), deque[Future[_Saved]]()
+    last = None
+    with TaskQueue() as tasks:
         try:
             for result in frames:
                 max_pending = 0 if last is None else _MAX_PENDING_FRAMES
-                last = tasks.submit(save, result, last)
-                report(tasks.results(max_pending))
-            report(tasks.results())
+                # A checkpoint implies that all earlier frames are on disk.
+                saved = tasks.submit(save_frame, result)
+                pending.append(last := tasks.submit(save_checkpoint, result, saved, after=last))
+                report(max_pending)
+            report(0)
         finally:
-            if last is not None:
-                wait([last])  # leaving the queue would cancel the pending frames
+            tasks.join()  # leaving the queue would cancel the pending frames
     # No run needs the last frame's checkpoint: the next frame is finished, or begins a segment.
     if last is not None:
         store.delete_checkpoint(last.result()[0])

@@ -16,6 +16,7 @@ import numpy as np
 import torch
 from PIL import Image
 
+from vidstyle.concurrency import keep_threads
 from vidstyle.config.loading import Presets
 from vidstyle.config.sections import FLAG_TABLE
 from vidstyle.config.settings import Settings
@@ -416,7 +417,7 @@ def _isolate(results: Generator[Any]) -> Generator[Any]:
     a failed allocation raises `OutOfMemoryError`. The caller's settings are restored before the
     item is yielded, which a `with` block inside the generator would not do.
     """
-    with closing(results):
+    with keep_threads(), closing(results):
         while True:
             with translate_memory_errors(), default_torch_state():
                 result = next(results, None)

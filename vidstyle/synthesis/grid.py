@@ -6,17 +6,12 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from vidstyle.ops.convert import move
+from vidstyle.ops.dispatch import is_cheap_to_read
 from vidstyle.ops.filters import box_filter, grow_mask
 from vidstyle.ops.replay import cache_constant
 from vidstyle.ops.resize import resize, shrink, size_of
-from vidstyle.ops.texture import (
-    Texture,
-    add_patches,
-    create_texture,
-    draw_indices,
-    list_needed,
-    sample_texture,
-)
+from vidstyle.ops.texture import Texture, add_patches, create_texture, draw_indices, sample_texture
 from vidstyle.types import Size
 
 
@@ -94,8 +89,10 @@ class PatchGrid:
     ) -> None:
         size = size_of(angles)
         rows, columns = (torch.arange(0, x + stride, stride, device=mask.device) for x in size)
-        covered = grow_mask(resize(mask, (len(rows), len(columns)), "bilinear"), 2)
-        self.indices = list_needed(covered.flatten())
+        self.indices = torch.arange(len(rows) * len(columns), device=mask.device)
+        if is_cheap_to_read(mask):
+            covered = grow_mask(resize(mask, (len(rows), len(columns)), "bilinear"), 2)
+            self.indices = covered.flatten().nonzero()[:, 0]
         centers = torch.cartesian_prod(rows, columns)
         if jitter is not None:
             coordinates = map(torch.clamp_max, (centers + jitter).T, size, strict=True)
@@ -126,16 +123,16 @@ class PatchGrid:
         return canvas[..., side // 2 :, side // 2 :][..., :height, :width]
 
 
-def draw_uniform(count: int, image: Tensor, generator: torch.Generator) -> Tensor:
-    """Returns random numbers in [0, 1), (N,), for up to `count` poses, on an image's device."""
-    count = min(count, image[0, 0].numel() // 4)  # adjacent patches are nearly equal
-    return torch.rand(count, dtype=torch.float64, generator=generator).float().to(image.device)
+def draw_uniform(count: int, size: Size, generator: torch.Generator) -> Tensor:
+    """Returns random numbers in [0, 1), (N,), for up to `count` poses in an image of `size`."""
+    count = min(count, size[0] * size[1] // 4)  # adjacent patches are nearly equal
+    return torch.rand(count, dtype=torch.float64, generator=generator).float()
 
 
-def draw_jitter(stride: int, image: Tensor, generator: torch.Generator) -> Tensor:
-    """Returns a random offset, (N, 2) in pixels, for each cell of an image's `PatchGrid`."""
-    rows, columns = (len(range(0, side + stride, stride)) for side in size_of(image))
-    return torch.randint(stride, (rows * columns, 2), generator=generator).to(image.device)
+def draw_jitter(stride: int, size: Size, generator: torch.Generator) -> Tensor:
+    """Returns a random offset, (N, 2) in pixels, for each cell of the `PatchGrid` of an image."""
+    rows, columns = (len(range(0, side + stride, stride)) for side in size)
+    return torch.randint(stride, (rows * columns, 2), generator=generator)
 
 
 @cache_constant
@@ -148,7 +145,7 @@ def _build_basis(
     ones, zeros = np.ones_like(x), np.zeros_like(x)
     terms = np.stack([(zeros, ones, x, -y), (ones, zeros, y, x)], axis=2) * (x_scale, y_scale)
     basis = np.vstack([terms.reshape(4, -1), np.full(2 * side**2, -0.5)])
-    return torch.from_numpy(basis).float().to(device)
+    return move(torch.from_numpy(basis).float(), device)
 
 
 def pick_values(field: Tensor, centers: Tensor) -> Tensor:
@@ -177,4 +174,4 @@ def find_principal_axes(patches: Tensor, count: int) -> Tensor:
     """Returns the leading principal axes of patches, (N, D), as (D, count) float32."""
     centered = patches - patches.mean(dim=0)
     _, axes = np.linalg.eigh((centered.T @ centered).cpu().double().numpy())
-    return torch.from_numpy(axes[:, -count:]).float().to(patches.device)
+    return move(torch.from_numpy(axes[:, -count:]).float(), patches.device)

@@ -16,8 +16,10 @@ from torch import Tensor
 
 from vidstyle.concurrency import stop_if_abandoned
 from vidstyle.ops.assignment import assign_patches
-from vidstyle.ops.replay import replayable
-from vidstyle.ops.resize import blur
+from vidstyle.ops.convert import move
+from vidstyle.ops.dispatch import is_cheap_to_read
+from vidstyle.ops.replay import cache_constant, replayable
+from vidstyle.ops.resize import blur, size_of
 from vidstyle.ops.sinkhorn import SinkhornTransport
 from vidstyle.ops.texture import Texture
 from vidstyle.synthesis.grid import (
@@ -30,6 +32,7 @@ from vidstyle.synthesis.grid import (
     to_texture,
 )
 from vidstyle.synthesis.scaled_style import ScaledStyle
+from vidstyle.types import Size
 
 _MIN_PATCH_PX = 4
 """Smallest side of a patch, in pixels, whatever the style scale."""
@@ -83,6 +86,7 @@ class _Pass(NamedTuple):
     uniform: Tensor
 
 
+@replayable
 def match_patches(
     image: Tensor,
     angles: Tensor | None,
@@ -108,52 +112,17 @@ def match_patches(
         patch_size: the side of a patch at a style scale of 1, an even number of pixels.
     """
     shape = _Shape(max(2 * round(style.scale * patch_size / 2), _MIN_PATCH_PX), patch_size)
-    generator = torch.Generator().manual_seed(seed)
-    uniform = draw_uniform(search.candidates, style.image, generator)
-    sources, candidates = _draw_candidates(style, style_weights, uniform, shape, angles is not None)
-    axes = find_principal_axes(candidates[:_SAMPLE_COUNT], _PCA_COMPONENTS)
-    jitters = {
-        overlap: draw_jitter(math.ceil(shape.side / overlap), image, generator)
-        for overlap in dict.fromkeys(search.overlaps)
-    }
-    passes = [
-        _Pass(overlap, jitters[overlap], draw_uniform(_SAMPLE_COUNT, image, generator))
-        for overlap in search.overlaps
-    ]
+    sizes, rotates = (size_of(style.image), size_of(image)), angles is not None
+    uniform, passes = _draw_numbers(seed, search, shape.side, *sizes, image.device)
+    sources, candidates = _draw_candidates(style, style_weights, uniform, shape, rotates)
+    if is_cheap_to_read(image):
+        axes = find_principal_axes(candidates[:_SAMPLE_COUNT], _PCA_COMPONENTS)
+    elif (axes := style.axes.get((shape, search, rotates))) is None:  # those of the whole style
+        _, keys = _draw_candidates(style, torch.ones_like(style_weights), uniform, shape, rotates)
+        axes = style.axes[shape, search, rotates] = find_principal_axes(keys, _PCA_COMPONENTS)
     angles = torch.zeros_like(image[:, :1]) if angles is None else angles
     targets = candidates @ axes
-    return _rebuild(
-        image, angles, mask, bonus_damping, style, shape, sources, targets, axes, passes
-    )
 
-
-@replayable
-def _draw_candidates(
-    style: ScaledStyle, weights: Tensor, uniform: Tensor, shape: _Shape, rotates: bool
-) -> tuple[Poses, Tensor]:
-    """Returns the poses and the keys of random patches of a style."""
-    poses = Poses.draw(style.angles, weights, uniform)
-    if rotates:
-        poses.angles[::2] += math.pi  # an orientation has no sign
-    else:
-        poses.angles.zero_()
-    return poses, shape.cut_keys(poses, style.get_texture(shape.key_scale))
-
-
-@replayable
-def _rebuild(
-    image: Tensor,
-    angles: Tensor,
-    mask: Tensor,
-    bonus_damping: Tensor,
-    style: ScaledStyle,
-    shape: _Shape,
-    sources: Poses,
-    targets: Tensor,
-    axes: Tensor,
-    passes: list[_Pass],
-) -> Tensor:
-    """Carries out `match_patches`, given the candidates' poses and their keys along `axes`."""
     side, last_overlap = shape.side, passes[-1].overlap
     sigma = _RELATIVE_SIGMA * (targets.var(dim=0).sum().sqrt() + _MIN_STD)
     steepness = 2 * max(side / shape.key_side, 1)  # wider seams would blur large patches
@@ -175,3 +144,33 @@ def _rebuild(
             # Fewer patches average less, and the next pass would copy their excess of contrast.
             matched = image.lerp(matched, math.sqrt(overlap / last_overlap))
     return matched - _LOW_FREQUENCY_WEIGHT * blur(matched - image, _LOW_PASS_PX)
+
+
+@cache_constant
+def _draw_numbers(
+    seed: int, search: PatchSearch, side: int, style_size: Size, size: Size, device: torch.device
+) -> tuple[Tensor, list[_Pass]]:
+    """Returns the random numbers that choose the candidates of a search, and its passes."""
+    generator = torch.Generator().manual_seed(seed)
+    uniform = draw_uniform(search.candidates, style_size, generator)
+    jitters = {
+        overlap: draw_jitter(math.ceil(side / overlap), size, generator)
+        for overlap in dict.fromkeys(search.overlaps)
+    }
+    passes = [
+        _Pass(overlap, jitters[overlap], draw_uniform(_SAMPLE_COUNT, size, generator))
+        for overlap in search.overlaps
+    ]
+    return move((uniform, passes), device)
+
+
+def _draw_candidates(
+    style: ScaledStyle, weights: Tensor, uniform: Tensor, shape: _Shape, rotates: bool
+) -> tuple[Poses, Tensor]:
+    """Returns the poses and the keys of random patches of a style."""
+    poses = Poses.draw(style.angles, weights, uniform)
+    if rotates:
+        poses.angles[::2] += math.pi  # an orientation has no sign
+    else:
+        poses.angles.zero_()
+    return poses, shape.cut_keys(poses, style.get_texture(shape.key_scale))

@@ -11,7 +11,7 @@ from torch import Tensor
 from vidstyle.color.linear import Gamut
 from vidstyle.config.settings import Settings
 from vidstyle.ops.contours import contour_angles
-from vidstyle.ops.convert import to_array, to_tensor
+from vidstyle.ops.convert import move, to_array, to_tensor
 from vidstyle.ops.filters import gaussian_blur, high_pass
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.synthesis.grid import double_size
@@ -40,14 +40,16 @@ class ScaledStyle:
         get_sampler: returns the style's `StrokeSampler`, given whether patches are rotated.
         get_texture: returns the `double_size` of the style for a scale, to cut patches from.
         gamut: the range of the style's colours, without outliers.
+        axes: the cache of `patches.match_patches` for the principal axes of the style's patches.
         scale: the setting `style_scale`, with which patches grow like the strokes that they hold.
     """
 
     def __init__(self, image: Tensor, size: Size, settings: Settings, device: torch.device) -> None:
         self.gamut = Gamut(image).to(device)
-        self.image = image = image.to(device)
+        self.image = image = move(image, device)
         self.get_sampler = cache(partial(StrokeSampler, image, size, settings.seed))
         self.get_texture = cache(partial(double_size, image))
+        self.axes: dict[object, Tensor] = {}
         self.scale = settings.style_scale
 
     @cached_property

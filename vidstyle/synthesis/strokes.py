@@ -11,9 +11,10 @@ import torch
 from torch import Tensor
 
 from vidstyle.ops.contours import contour_angles, orientation_field
+from vidstyle.ops.convert import move
 from vidstyle.ops.filters import mean_channel
 from vidstyle.ops.replay import replayable
-from vidstyle.ops.resize import blur, fit_size, resample, resize
+from vidstyle.ops.resize import blur, fit_size, resample, resize, size_of
 from vidstyle.synthesis.grid import PatchGrid, Poses, double_size, draw_uniform, to_texture
 from vidstyle.types import Size
 
@@ -75,12 +76,12 @@ class StrokeSampler:
         coherence = orientation_field(style).square().sum(dim=1, keepdim=True).sqrt()
         exponent = _COHERENCE_EXPONENT if rotates else 0
         weights = coherence**exponent + 1e-6  # the style may be a flat colour
-        uniform = draw_uniform(_CANDIDATES, style, generator)
+        uniform = move(draw_uniform(_CANDIDATES, size_of(style), generator), style.device)
         self._sources = Poses.draw(self._find_angles(style), weights, uniform)
         self._detail = double_size(style - blur(style, _DETAIL_CELLS * self._cell_px))
         self._keys = self._cut_keys(style, self._sources)
         jitter = torch.rand(_JITTER_PERIOD_CELLS, len(self._keys), generator=generator)
-        self._jitter = _JITTER_DISTANCE * jitter.to(style.device)
+        self._jitter = _JITTER_DISTANCE * move(jitter, style.device)
 
     @replayable
     def sample(self, image: Tensor, content: Tensor, mask: Tensor) -> Tensor:

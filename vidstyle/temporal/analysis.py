@@ -93,7 +93,7 @@ class FrameAnalysis(NamedTuple):
         """Returns the frame with its images on a device. The CPU needs no copies."""
         image = self.source.image
         pixels = image if image.dtype == np.uint8 else np.divide(image, 257, dtype=np.float32)
-        return DeviceFrame(self, *move((view_tensor(pixels), self.content, self.blend), device))
+        return DeviceFrame(self, view_tensor(pixels), self.content, self.blend).to(device)
 
 
 class DeviceFrame(NamedTuple):
@@ -104,6 +104,10 @@ class DeviceFrame(NamedTuple):
     """The normalised frame in grey levels, (1, 3, H, W): uint8, or float32 for 16 bits."""
     content: FrameContent
     blend: StyleBlend
+
+    def to(self, device: torch.device) -> DeviceFrame:
+        """Returns the frame with its images on a device."""
+        return DeviceFrame(self.analysis, *move(self[1:], device))
 
     @property
     def size(self) -> Size:

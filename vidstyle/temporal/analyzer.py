@@ -3,14 +3,13 @@
 from collections import deque
 from collections.abc import Callable, Generator, Iterator
 from concurrent.futures import Future
-from contextlib import closing
 from functools import cache, partial
 from itertools import islice
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
 
-from vidstyle.concurrency import TaskQueue, run_stages, thread_count
+from vidstyle.concurrency import TaskQueue, take_ahead
 from vidstyle.flow.occlusion import has_content_changed
 from vidstyle.nst.image_stylizer import ImageStylizer
 from vidstyle.ops.dispatch import view_array, view_tensor
@@ -55,50 +54,48 @@ class FrameAnalyzer:
         self, shot: ShotState, previous: FrameContent | None, context: ShotContext
     ) -> None:
         self._shot, self._previous, self._context = shot, previous, context
-        self._paintings, self._captions = shot.paintings, shot.captions
+        self._paintings = shot.paintings
         self._size = size_of(shot.reference.image)
         self._still = np.zeros((*self._size, 2), np.float32)
         self._get_stylizer = cache(partial(context.create_stylizer, shot.reference.image))
 
     def analyze(self, frames: Iterator[NormalizedFrame]) -> Generator[FrameAnalysis]:
         """Yields the analysis of each frame, while threads work one keyframe interval ahead."""
-        threads, keeps_captions = thread_count(), self._get_stylizer().settings.keeps_subjects
+        context, keeps_captions = self._context, self._get_stylizer().settings.keeps_subjects
+        count = max(context.settings.video_mode.interval_frames, _CAPTION_REACH_FRAMES)
         searches: deque[tuple[int, Future[CaptionHistory]]] = deque()
 
-        def read_windows() -> Iterator[tuple[list[NormalizedFrame], StyleBlend]]:
-            due = self._captions.next_position
+        def read_windows(
+            history: Future[CaptionHistory], due: int
+        ) -> Iterator[tuple[list[NormalizedFrame], StyleBlend]]:
             for window in _look_ahead(frames):
                 frame = window[0]
                 if keeps_captions and frame.position >= due:
-                    searches.append((frame.position, searcher.submit(self._search_captions, frame)))
+                    history = tasks.submit(_search_captions, frame, history)
+                    searches.append((frame.position, history))
                     due = frame.position + SEARCH_INTERVAL_FRAMES
-                yield window, self._context.schedule.at(frame.original)
+                yield window, context.schedule.at(frame.original)
 
-        stages: list[tuple[Callable[[Any], Any], int]] = [
-            (self._measure, threads),
-            (self._follow, 1),
-            (self._describe, threads),
-            (self._compare, 1),
-            (self._add_flow, threads),
-        ]
-        count = max(self._context.settings.video_mode.interval_frames, _CAPTION_REACH_FRAMES)
-        with (
-            TaskQueue[ImageUint8 | None](threads) as tracer,
-            TaskQueue[CaptionHistory](1) as searcher,
-            closing(run_stages(stages, read_windows(), count)) as analyses,
-        ):
-            history = searcher.submit(lambda captions: captions, self._captions)
+        with TaskQueue() as tasks:
+            history = tasks.submit(CaptionHistory, *self._shot.captions)
+            windows = read_windows(history, self._shot.captions.next_position)
+            followed = tasks.map(self._follow, tasks.map(self._measure, windows), in_order=True)
+            compared = tasks.map(self._compare, tasks.map(self._describe, followed), in_order=True)
+            analyses: Iterator[FrameAnalysis]
+            if context.flow_estimator.uses_gpu:
+                analyses = map(self._add_flow, take_ahead(compared, count))
+            else:
+                analyses = take_ahead(tasks.map(self._add_flow, compared), count)
             for frame in analyses:
                 while searches and searches[0][0] <= frame.source.position + _CAPTION_REACH_FRAMES:
                     _, history = searches.popleft()
-                trace = partial(_trace_captions, frame.source, history)
+                trace = partial(_trace_captions, frame.source, history.result)
                 # A repeated frame hardly ever needs its mask.
-                read_mask = tracer.submit(trace).result if frame.has_changed else trace
-                deque(tracer.results(max_pending=4 * count), 0)
-                deque(searcher.results(max_pending=4 * count), 0)
+                read_mask = (
+                    tasks.submit(trace, after=history).result if frame.has_changed else trace
+                )
                 yield frame._replace(read_captions=history.result, read_caption_mask=read_mask)
-            deque(tracer.results(), 0)  # the last frames are still to be stylized
-            deque(searcher.results(), 0)
+            tasks.join()  # the last frames are still to be stylized
 
     def analyze_alone(self, frame: NormalizedFrame) -> FrameAnalysis:
         """Returns the analysis of the next frame, without flow, captions and noise."""
@@ -166,14 +163,16 @@ class FrameAnalyzer:
         forward = next(flows) if self._context.settings.video_mode.is_published else None
         return frame._replace(backward_flow=backward, estimated_forward_flow=forward)
 
-    def _search_captions(self, frame: NormalizedFrame) -> CaptionHistory:
-        self._captions = self._captions.follow(frame.position, frame.unclipped)
-        return self._captions
+
+def _search_captions(frame: NormalizedFrame, history: CaptionHistory) -> CaptionHistory:
+    return history.follow(frame.position, frame.unclipped)
 
 
-def _trace_captions(frame: NormalizedFrame, history: Future[CaptionHistory]) -> ImageUint8 | None:
+def _trace_captions(
+    frame: NormalizedFrame, read_history: Callable[[], CaptionHistory]
+) -> ImageUint8 | None:
     """Returns the result of `find_captions` for a frame, or None if the frame has no captions."""
-    lines = history.result().lines
+    lines = read_history().lines
     mask = find_captions(frame.unclipped, lines) if lines else None
     return mask if mask is not None and mask.any() else None
 

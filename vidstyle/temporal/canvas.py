@@ -15,11 +15,12 @@ from vidstyle.ops.filters import is_blank
 from vidstyle.ops.pixels import (
     add_change,
     blend_images,
+    change_dtype,
     join_channel,
     take_colors,
     take_fourth_channel,
+    widen,
 )
-from vidstyle.ops.replay import replayable
 from vidstyle.ops.resize import resample, size_of
 from vidstyle.ops.warp import oversample, sample, warp_oversampled, warp_pixels
 from vidstyle.temporal.analysis import FrameContent
@@ -67,7 +68,8 @@ class Canvas(NamedTuple):
     """
 
     pixels: Tensor
-    """The stylized RGB image and the depicted `detail`, (1, 4, H, W), as uint8 or float32."""
+    """The stylized RGB image and the depicted `detail`, (1, 4, H, W), as uint8 or float32. A GPU
+    computes in float32, and returns to the frames' dtype only at the end of an interval."""
     maps: Tensor
     """Each `Map`, then `correction` and `descriptor`, (1, C, h, w)."""
 
@@ -142,6 +144,14 @@ class Canvas(NamedTuple):
             canvas.descriptor[:, :3].add_(depicted_change)
         return canvas
 
+    def widen(self) -> Canvas:
+        """Returns the canvas in the dtype that its device computes in."""
+        return self if (pixels := widen(self.pixels)) is self.pixels else Canvas(pixels, self.maps)
+
+    def narrow(self, dtype: torch.dtype) -> Canvas:
+        """Returns the canvas with pixels of the dtype in which it is stored."""
+        return Canvas(change_dtype(self.pixels, dtype), self.maps)
+
     def oversample(self) -> Tensor | None:
         """Returns `pixels`, prepared for a fast `warp`, or None if they are too large for that."""
         fits = max(size_of(self.pixels)) <= _MAX_OVERSAMPLED_SIDE_PX
@@ -164,7 +174,6 @@ class Canvas(NamedTuple):
             return Canvas(warp_pixels(self.pixels, flow), maps)
         return Canvas(warp_oversampled(oversampled, flow), maps)
 
-    @replayable
     def blend(self, other: Canvas, alpha: Tensor) -> Canvas:
         """Interpolates all channels towards `other`, by a mask. Equal pixels stay as they are."""
         if is_blank(alpha):

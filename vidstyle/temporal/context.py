@@ -1,5 +1,6 @@
 """The settings, estimators and callbacks with which a shot is stylized."""
 
+from collections import deque
 from collections.abc import Callable, Generator, Iterable, Mapping
 from dataclasses import dataclass
 
@@ -8,7 +9,6 @@ from torch import Tensor
 
 from vidstyle.concurrency import parallel_map
 from vidstyle.config.settings import Settings
-from vidstyle.device import supports_threads
 from vidstyle.flow.estimators import FlowEstimator
 from vidstyle.nst.image_stylizer import ImageStylizer
 from vidstyle.progress import StepCallback
@@ -41,12 +41,22 @@ class ShotContext:
     on_step: StepCallback
     """Callback that receives the progress of the optimisation."""
     runs_ahead: bool
-    """Whether a thread may stylize later keyframes, one interval ahead of the other frames."""
+    """Whether a thread prepares the next interval, and on a CPU stylizes its keyframe too."""
 
     def map_ahead[Item, Result](
         self, function: Callable[[Item], Result], items: Iterable[Item], count: int
     ) -> Generator[Result]:
-        """Like `parallel_map`, for a function that uses the device, which may forbid threads."""
-        if supports_threads(self.device):
-            return parallel_map(function, items, count)
-        return (function(item) for item in items)
+        """Like `parallel_map`, for a function that uses the device.
+
+        A GPU is used only by the calling thread, which queues the work of `count` further items.
+        """
+        if self.device.type == "cpu":
+            yield from parallel_map(function, items, count, is_lane=True)
+            return
+        queued: deque[Result] = deque()
+        for item in items:
+            queued.append(function(item))
+            if len(queued) > count:
+                yield queued.popleft()
+        while queued:
+            yield queued.popleft()

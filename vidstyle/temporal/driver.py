@@ -11,15 +11,18 @@ from contextlib import closing
 from dataclasses import dataclass, replace
 from functools import cache, lru_cache, partial
 from itertools import chain, dropwhile, islice, takewhile
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import torch
+from torch import Tensor
 
 from vidstyle.concurrency import parallel_map
 from vidstyle.errors import UsageError
 from vidstyle.nst.schedule import MIN_SIDE_PX
-from vidstyle.ops.convert import move
+from vidstyle.ops.convert import Download, move
 from vidstyle.ops.dispatch import view_array
+from vidstyle.ops.pixels import change_dtype
+from vidstyle.ops.replay import replayable, retry_without_graphs
 from vidstyle.ops.resize import size_of
 from vidstyle.progress import Step
 from vidstyle.shots.normalization import NormalizedFrame, normalize_frames
@@ -34,15 +37,28 @@ from vidstyle.temporal.frame_optimizer import FrameOptimizer
 from vidstyle.temporal.intervals import Interval, split_into_intervals
 from vidstyle.temporal.rendering import render
 from vidstyle.temporal.state import Keyframe, PastFrame, PropagationState
-from vidstyle.types import AnyArray, FloatArray, Frame, ImageArray
+from vidstyle.types import FloatArray, Frame, ImageArray
 
 _RENDERED_AHEAD_FRAMES = 2
 """Number of frames that may wait for their rendering while the next frame is stylized."""
 
 type _Planned = tuple[Interval, Keyframe | None]
 """An interval, and the interval's stylized keyframe if the method has one."""
-type _Unrendered = tuple[FrameAnalysis, Callable[[], AnyArray], PropagationState | None]
-"""A frame, a function that renders the frame's canvas, and the state if the frame is a keyframe."""
+type _Started = tuple[Interval, FrameContent | None]
+"""An interval, and the content of the frame before it, unless the interval starts a shot."""
+type _Rendered = tuple[FrameAnalysis, Tensor, PropagationState | None]
+"""A frame, its rendered image, and the state if the frame is a keyframe, all on the CPU."""
+
+
+class _Unrendered(NamedTuple):
+    """A stylized frame that is yet to be rendered."""
+
+    frame: FrameAnalysis
+    draw: Callable[[], Download[Tensor]]
+    """Renders the frame's canvas once, and returns the image, (1, 3, H, W) in grey levels."""
+    state: PropagationState | None
+    """The state after the frame, if it is a keyframe."""
+    report_steps: Callable[[], None]
 
 
 class Checkpoint(NamedTuple):
@@ -205,9 +221,9 @@ def _add_keyframes(
 ) -> Generator[_Planned]:
     """Yields each interval with its stylized keyframe, which depends only on the keyframe before.
 
-    In a job on files (`ShotContext.runs_ahead`), a thread stylizes the keyframes one
-    interval ahead. The first keyframe stays on the calling thread, so that its intermediate images
-    are shown at once.
+    In a job on files (`ShotContext.runs_ahead`), a thread prepares the flows one interval ahead.
+    On a CPU, it stylizes the keyframe too. The first keyframe stays on the calling thread, so that
+    its intermediate images are shown at once.
 
     Args:
         content, state: the frame and the state before the intervals. None at the start of a shot.
@@ -216,46 +232,76 @@ def _add_keyframes(
     has_keyframes = not context.settings.video_mode.is_published
     keyframe = state.keyframe if state else None
 
-    def add_keyframe(optimizer: FrameOptimizer, interval: Interval) -> _Planned:
-        nonlocal content, keyframe
-        if has_keyframes and (content or len(interval.frames) > 1):
+    def pair_with_starts(start: FrameContent | None) -> Iterator[_Started]:
+        for interval in intervals:
+            yield interval, start
+            start = interval.frames[-1].content
+
+    def prepare(item: _Started) -> _Started:
+        interval, start = item
+        if has_keyframes and (start or len(interval.frames) > 1):
             # Mark a static camera, or else make the flow of flat regions follow the camera.
             is_flow_noisy = context.flow_estimator.is_noisy
-            interval = interval.follow_camera(content or interval.frames[0].content, is_flow_noisy)
-        last = interval.frames[-1]
-        if content is None or interval.has_given_keyframe:
-            keyframe = optimizer.stylize(last.upload(context.device))
+            interval = interval.follow_camera(start or interval.frames[0].content, is_flow_noisy)
+        return interval.chain_flows(), start
+
+    def add_keyframe(item: _Started, optimizer: FrameOptimizer = optimizer) -> _Planned:
+        nonlocal keyframe
+        interval, start = item
+        if start is None or interval.has_given_keyframe:
+            keyframe = optimizer.stylize(interval.frames[-1].upload(context.device))
         elif not has_keyframes:
             keyframe = None
         elif keyframe and interval.changed:
             keyframe = propagation.stylize_keyframe(interval, keyframe, optimizer)
-        content = last.content
         return interval, keyframe
 
-    def add_keyframe_ahead(interval: Interval) -> tuple[_Planned, list[Step]]:
+    def add_keyframe_ahead(item: _Started) -> tuple[_Planned, list[Step]]:
         """Records the optimiser's steps, since `on_step` must run on the calling thread."""
         steps: list[Step] = []
-        recording = replace(optimizer, context=replace(context, on_step=steps.append))
-        return add_keyframe(recording, interval), steps
+        recording = replace(
+            optimizer, context=replace(context, on_step=steps.append), unread_steps=[]
+        )
+        planned = add_keyframe(prepare(item), recording)
+        recording.take_steps()()
+        return planned, steps
 
-    on_this_thread = islice(intervals, 1 if context.runs_ahead else None)
-    yield from map(partial(add_keyframe, optimizer), on_this_thread)
-    for planned, steps in parallel_map(add_keyframe_ahead, intervals, count=1, threads=1):
-        for step in steps:
-            context.on_step(step)
-        yield planned
+    items = pair_with_starts(content)
+    yield from map(add_keyframe, map(prepare, islice(items, 1 if context.runs_ahead else None)))
+    ahead = partial(parallel_map, items=items, count=1, is_lane=True, in_order=True)
+    if context.device.type != "cpu":
+        with closing(ahead(prepare)) as prepared:
+            yield from map(add_keyframe, prepared)
+        return
+    with closing(ahead(add_keyframe_ahead)) as results:
+        for planned, steps in results:
+            for step in steps:
+                context.on_step(step)
+            yield planned
 
 
 def _render_intervals(
     planned: Iterable[_Planned], state: PropagationState | None, optimizer: FrameOptimizer
 ) -> Iterator[StylizedFrame]:
-    """Stylizes the frames of each interval on this thread, and yields them rendered by a pool."""
+    """Stylizes, renders and downloads the frames of each interval, and lets a lane finish them."""
+
+    def start(item: _Unrendered) -> tuple[_Unrendered, Download[Any]]:
+        item.draw()
+        return item, Download(item.state)
+
+    def fetch(started: tuple[_Unrendered, Download[Any]]) -> _Rendered:
+        nonlocal state
+        item, download = started
+        state = item.state or state
+        item.report_steps()
+        return item.frame, item.draw().wait(), download.wait()
+
     for interval, keyframe in planned:
-        with closing(_stylize_interval(interval, keyframe, state, optimizer)) as frames:
-            rendered = optimizer.context.map_ahead(_render, frames, _RENDERED_AHEAD_FRAMES)
-            for result, keyframe_state in rendered:
-                state = keyframe_state or state
-                yield result
+        with (
+            closing(_stylize_interval(interval, keyframe, state, optimizer)) as frames,
+            closing(optimizer.context.map_ahead(start, frames, _RENDERED_AHEAD_FRAMES)) as started,
+        ):
+            yield from parallel_map(_finish, map(fetch, started), count=1, is_lane=True)
         del interval  # frees this interval's frames before more frames are read
 
 
@@ -274,9 +320,11 @@ def _stylize_interval(
     device = optimizer.context.device
     changed = interval.changed  # the frames that are neither black nor repeated
     if keyframe:
+        dtype = keyframe.canvas.pixels.dtype
         stylizations = propagation.stylize_interval(interval, state, keyframe, optimizer)
     else:
         assert state is not None  # either method stylizes a shot's first frame as a keyframe
+        dtype = state.previous.pixels.dtype
         uploads = (frame.upload(device) for frame in changed)
         stylizations = ((frame, ruder.stylize_frame(frame, state, optimizer)) for frame in uploads)
 
@@ -287,26 +335,38 @@ def _stylize_interval(
         if any(frame is other for other in changed):
             uploaded, canvas = next(stylizations)
             state = PropagationState(canvas, keyframe)
-            draw = cache(partial(_draw, canvas, uploaded.content))
+            draw = cache(partial(_draw, canvas, uploaded.content, dtype))
         assert state is not None  # the first frame of a shot always counts as changed
-        draw = draw or cache(partial(_draw, state.previous, move(frame.content, device)))
+        if draw is None:
+            draw = cache(partial(_draw, state.previous.widen(), move(frame.content, device), dtype))
         if frame.given_keyframe is not None:  # earlier strokes must not replace the user's paint
             history.clear()
         history.append(PastFrame(view_array(frame.content.image), state.previous))
-        yield frame, draw, state._replace(history=tuple(history)) if frame is last else None
+        final = None
+        if frame is last:
+            final = state._replace(previous=state.previous.narrow(dtype), history=tuple(history))
+        yield _Unrendered(frame, draw, final, optimizer.take_steps())
 
 
-def _draw(canvas: Canvas, content: FrameContent) -> AnyArray:
-    """Renders a canvas, and returns the image on the CPU, (H, W, 3) in grey levels."""
-    return view_array(render(canvas, content).contiguous(memory_format=torch.channels_last))
+@retry_without_graphs
+def _draw(canvas: Canvas, content: FrameContent, dtype: torch.dtype) -> Download[Tensor]:
+    return Download(_render(canvas, content, dtype))
 
 
-def _render(unrendered: _Unrendered) -> tuple[StylizedFrame, PropagationState | None]:
-    """Returns the output frame, with letterbox and display gain, and a keyframe's state."""
-    frame, draw, state = unrendered
-    image = frame.source.restore(draw().copy())  # a caller may edit a frame that is then repeated
+@replayable
+def _render(canvas: Canvas, content: FrameContent, dtype: torch.dtype) -> Tensor:
+    return change_dtype(render(canvas, content), dtype).contiguous(
+        memory_format=torch.channels_last
+    )
+
+
+def _finish(rendered: _Rendered) -> StylizedFrame:
+    """Returns the output frame, with its letterbox, its display gain and any checkpoint."""
+    frame, pixels, state = rendered
+    # A caller may edit a frame that is then repeated.
+    image = frame.source.restore(view_array(pixels).copy())
     checkpoint = None
     if state:
         shot = frame.shot._replace(captions=frame.read_captions())
-        checkpoint = Checkpoint(shot, frame.content, move(state, "cpu"))
-    return StylizedFrame(frame.source.original, image, checkpoint), state
+        checkpoint = Checkpoint(shot, frame.content, state)
+    return StylizedFrame(frame.source.original, image, checkpoint)

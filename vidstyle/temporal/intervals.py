@@ -11,6 +11,7 @@ from vidstyle.ops.dispatch import view_array
 from vidstyle.progress import timed
 from vidstyle.temporal.analysis import FrameAnalysis, FrameContent
 from vidstyle.temporal.context import ShotContext
+from vidstyle.temporal.motion import IntervalFlows
 from vidstyle.types import FloatArray, Frame
 
 logger = logging.getLogger(__name__)
@@ -29,6 +30,8 @@ class Interval(NamedTuple):
     """The analyses of the interval's frames, in order. The last frame is the keyframe."""
     has_end_keyframe: bool = False
     """Whether the keyframe is an `EndKeyframe`, which only follows the frames to stylize."""
+    flows: IntervalFlows | None = None
+    """The result of `chain_flows`, which an interval with any changed frame needs."""
 
     @property
     def has_given_keyframe(self) -> bool:
@@ -86,6 +89,12 @@ class Interval(NamedTuple):
             for frame in self.frames
         ]
         return self._replace(frames=frames)
+
+    @timed("optical flow")
+    def chain_flows(self) -> Interval:
+        """Returns the interval with its `flows`."""
+        changed = self.changed
+        return self._replace(flows=IntervalFlows.chain(changed, self.frames)) if changed else self
 
 
 def split_into_intervals(

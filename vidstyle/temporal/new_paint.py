@@ -3,6 +3,7 @@
 import torch
 from torch import Tensor
 
+from vidstyle.ops.convert import move
 from vidstyle.ops.dispatch import view_array, view_tensor
 from vidstyle.ops.pixels import to_pixels
 from vidstyle.progress import timed
@@ -66,7 +67,7 @@ def _paint(
     arrays = analogy.paint(
         analysis.source.image, analysis.content.guide, view_array(mask), analysis.is_camera_static
     )
-    paint, confidence, brushwork = (view_tensor(array).to(mask.device) for array in arrays)
+    paint, confidence, brushwork = move([*map(view_tensor, arrays)], mask.device)
     pixels = to_pixels(paint.clamp_min(0), warped.pixels.dtype, scale=1)
     painted = Canvas.create(pixels, frame.content, warped.people, is_painted=True)
     return painted.with_maps({Map.BRUSHWORK: brushwork}), confidence

@@ -61,7 +61,8 @@ class _Estimate(NamedTuple):
     guessed_hair: Tensor
     """The new pixels that only their dark colour makes hair."""
     doubts: Tensor
-    """The fractions of the frame in which the skin and the hair are doubtful, (2,)."""
+    """The fractions of the frame in which the skin and the hair are doubtful, and the highest value
+    of the mask of new pixels, (3,)."""
 
 
 class NewPeopleFinder:
@@ -69,13 +70,15 @@ class NewPeopleFinder:
 
     def __init__(self, search: PeopleSearch, expected: People[Tensor]) -> None:
         self._search = search
-        self._expects_hair = bool(clean_mask(expected.hair).any())
+        self._expects_hair = clean_mask(expected.hair).amax().view(1)
+        self._unread: list[Tensor] = []
+        """The arguments of `_back_off`, which are read with the next frame's doubts."""
         self._max_doubt = _MAX_DOUBTFUL_FRACTION
 
     @timed("optimisation")
     def find(
         self, content: FrameContent, warped: People[Tensor], new: Tensor
-    ) -> tuple[People[Tensor], Tensor]:
+    ) -> tuple[People[Tensor], Tensor] | None:
         """Finds the people in a frame's new pixels.
 
         `warped` are the `Canvas.people` of the frame's warm start, and the mask `new` holds the
@@ -83,10 +86,18 @@ class NewPeopleFinder:
 
         Returns:
             The masks of the people, and the `find_missed_hair` that needs new strokes too. The
-            masks are valid only in the pixels that get new strokes.
+            masks are valid only in the pixels that get new strokes. None without new pixels.
         """
+        if is_blank(new):
+            return None
         estimate = _estimate_people(content.image, content.descriptor, warped, new)
-        doubt, hair_doubt = estimate.doubts.cpu().tolist()
+        doubt, hair_doubt, has_new, *earlier = (
+            torch.cat([estimate.doubts, *self._unread]).cpu().tolist()
+        )
+        if earlier:
+            self._back_off(*earlier)
+        if not has_new:
+            return None
         if doubt <= self._max_doubt and hair_doubt <= _MAX_DOUBTFUL_FRACTION:
             skin = torch.minimum(estimate.skin, 1 - estimate.hair)
             people = People(torch.minimum(warped.faces, skin), skin, estimate.hair)
@@ -94,13 +105,19 @@ class NewPeopleFinder:
 
         detected = self._search(content.image, True)
         people, missed, figures = _correct_estimate(estimate, detected, warped, new)
-        correction, hair_in_view = figures.cpu().tolist()
+        self._unread = [estimate.doubts[:1], figures, self._expects_hair]
+        return people, missed
+
+    def _back_off(
+        self, doubt: float, correction: float, hair_in_view: float, expects_hair: float
+    ) -> None:
+        """Sets the doubt that the next detection needs, given the outcome of the last."""
         # The first strands of a head that enters are too few for the detector.
-        is_awaited = self._expects_hair and not hair_in_view
+        is_awaited = expects_hair and not hair_in_view
         is_false_alarm = correction < _MAX_DOUBTFUL_FRACTION / _FALSE_ALARM_FACTOR
         backs_off = is_false_alarm and not is_awaited
         self._max_doubt = _FALSE_ALARM_FACTOR * doubt if backs_off else _MAX_DOUBTFUL_FRACTION
-        return people, missed
+        self._unread = []
 
 
 @replayable
@@ -122,7 +139,7 @@ def _estimate_people(
     # Far from the warped hair, what only its dark colour makes hair may be a coat.
     guessed = new * hair * (1 - hue)
     far_guessed = guessed * (1 - grow_mask(warped.hair * (1 - new), limb_px))
-    doubts = torch.stack([doubt, far_guessed.mean()])
+    doubts = torch.stack([doubt, far_guessed.mean(), new.amax()])
     return _Estimate(hue, interior, limbs.maximum(agreed), skin, hair, guessed, doubts)
 
 

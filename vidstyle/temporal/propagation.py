@@ -49,18 +49,19 @@ from typing import Literal, NamedTuple
 import torch
 from torch import Tensor
 
-from vidstyle.config.settings import Settings
 from vidstyle.flow.occlusion import clean_mask
 from vidstyle.nst.inputs import TemporalTarget, WarmStart
 from vidstyle.nst.schedule import plan_frame, plan_keyframe
+from vidstyle.ops.convert import move, to_tensor
 from vidstyle.ops.pixels import to_unit_range
-from vidstyle.ops.replay import replayable
+from vidstyle.ops.replay import replayable, retry_without_graphs
 from vidstyle.ops.resize import size_of
 from vidstyle.temporal.analysis import DeviceFrame, FrameContent
 from vidstyle.temporal.canvas import Canvas, Map
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
 from vidstyle.temporal.intervals import Interval
 from vidstyle.temporal.keyframes import advance_keyframe, find_untracked_pixels, warp_keyframes
+from vidstyle.temporal.motion import Motion
 from vidstyle.temporal.new_paint import copy_paint
 from vidstyle.temporal.new_people import NewPeopleFinder, find_missed_hair
 from vidstyle.temporal.rendering import mark_changed_detail, relight, render
@@ -102,6 +103,8 @@ class _Blend(NamedTuple):
     """The blend of a frame's references, with the masks that say what is left to do."""
 
     canvas: Canvas
+    image: Tensor
+    """The canvas at the working resolution."""
     confidence: Tensor
     """The highest warp confidence of any reference."""
     new: Tensor
@@ -126,7 +129,7 @@ def stylize_interval(
     """
     context, settings = optimizer.context, optimizer.context.settings
     frames = interval.changed
-    start, previous = (state.keyframe, state.previous) if state else (None, None)
+    start, previous = (state.keyframe, state.previous.widen()) if state else (None, None)
     is_independent = state is None or interval.has_given_keyframe
     if is_independent:
         scope: _Scope = "new pixels"
@@ -138,18 +141,21 @@ def stylize_interval(
         scope, weight = "moving pixels", _KEYFRAME_WEIGHT
 
     people_finder = NewPeopleFinder(context.find_people, end.canvas.people)
-    references = warp_keyframes(frames, start, end, weight, optimizer.oversample_keyframe, context)
+    references = warp_keyframes(
+        interval, start, end, weight, optimizer.oversample_keyframe, context
+    )
     with closing(references):
         for frame, keyframes in islice(references, len(frames) - is_independent):
             previous = stylize_frame(frame, previous, keyframes, optimizer, people_finder, scope)
             # Repeated frames may follow the last frame, and would keep a faint trace.
             if frame.analysis is frames[-1]:
-                previous = previous.blend(end.canvas, end.traces)
+                previous = previous.blend(end.canvas.widen(), end.traces)
             yield frame, previous
     if is_independent:
-        yield frames[-1].upload(context.device), end.canvas
+        yield frames[-1].upload(context.device), end.canvas.widen()
 
 
+@retry_without_graphs
 def stylize_frame(
     frame: DeviceFrame,
     previous: Canvas | None,
@@ -166,75 +172,57 @@ def stylize_frame(
         scope: the pixels to optimise. In a shot with paintings, only new pixels are optimised.
     """
     # 1. Warp the previous frame along the flow, and blend it with the keyframes.
-    references = [*keyframes]
-    if previous is not None:
-        references.append(_warp_previous(frame, previous, optimizer.context.settings))
-    has_steps = plan_frame(optimizer.context.settings, frame.size).steps > 0
+    analysis, settings = frame.analysis, optimizer.context.settings
+    has_steps = plan_frame(settings, frame.size).steps > 0
     scope = scope if has_steps and not frame.has_paintings else "new pixels"
-    blend = _blend(frame.content, references, len(keyframes), scope)
+    motion = Motion(
+        to_tensor(analysis.backward_flow, frame.pixels.device), analysis.is_camera_static
+    )
+    blend = _blend(frame.content, keyframes, previous, motion, settings.temporal_weight, scope)
 
     # 2. Give new strokes to what no reference shows. The result is the warm start.
     canvas, new = copy_paint(frame, blend.canvas, blend.new, optimizer.context, blend.confidence)
-    warped, content = canvas.to_working_image(), None
-    if new.any():
-        start = WarmStart(warped, update=new, reinitialize=blend.region)
-        canvas, new, content = _fill_new_pixels(frame, canvas, start, optimizer, people_finder)
+    image = warped = blend.image if canvas is blend.canvas else canvas.to_working_image()
+    content, region = None, blend.region
+    if found := people_finder.find(frame.content, canvas.people, new):
+        people, missed_hair = found
+        if settings.keeps_subjects and not frame.has_paintings:
+            new, region = torch.maximum(new, missed_hair), torch.maximum(region, missed_hair)
+        start = WarmStart(warped, update=new, reinitialize=region)
+        canvas, image, content = optimizer.fill_new_pixels(frame, canvas, start, people)
     if not has_steps:
         return canvas
 
     # 3. Optimise what is new or has moved, under the content, style and temporal losses.
-    image = warped if content is None else canvas.to_working_image()
     target = TemporalTarget(warped, weights=blend.confidence * (1 - new))
     update = torch.maximum(new, blend.warped_update)
     start = WarmStart(image, update, reinitialize=new, targets=[target])
     return optimizer.optimize_frame(frame, canvas, start, content)
 
 
-def _warp_previous(frame: DeviceFrame, previous: Canvas, settings: Settings) -> Reference:
-    """Warps the previous stylized frame to `frame`, with the blend weight `temporal_weight`."""
-    is_small = size_of(previous.pixels)[0] <= _MAX_LANCZOS_SCALE * previous.working_size[0]
-    pixels = None if is_small else previous.oversample()
-    reference = warp_reference(frame, previous, frame.analysis.backward_flow, pixels)
-    return reference.with_weight(settings.temporal_weight)
-
-
 @replayable
 def _blend(
-    content: FrameContent, references: Sequence[Reference], keyframe_count: int, scope: _Scope
+    content: FrameContent,
+    keyframes: Sequence[Reference],
+    previous: Canvas | None,
+    motion: Motion,
+    temporal_weight: float,
+    scope: _Scope,
 ) -> _Blend:
-    """Blends a frame's references: the keyframes, and then any previous frame."""
+    """Warps any previous frame by `motion`, and blends it with the warped keyframes."""
+    references = [*keyframes]
+    if previous is not None:
+        is_small = size_of(previous.pixels)[0] <= _MAX_LANCZOS_SCALE * previous.working_size[0]
+        pixels = None if is_small else previous.oversample()
+        reference = warp_reference(content, previous, motion, pixels)
+        references.append(reference.with_weight(temporal_weight))
     canvas, confidence = blend_references(references)
     canvas = mark_changed_detail(canvas, content)
     new = find_new_pixels(canvas, confidence)
     region = clean_mask(new)  # isolated pixels are not worth new strokes
-    update = _select_warped_pixels(references[:keyframe_count], references, scope)
-    return _Blend(canvas, confidence, torch.minimum(new, region), region, update)
-
-
-def _fill_new_pixels(
-    frame: DeviceFrame,
-    canvas: Canvas,
-    start: WarmStart,
-    optimizer: FrameOptimizer,
-    people_finder: NewPeopleFinder,
-) -> tuple[Canvas, Tensor, Tensor]:
-    """Initialises the disocclusions and the changed detail of a warped canvas.
-
-    Args:
-        start: the canvas at the working resolution, the new pixels, and the region around them.
-
-    Returns:
-        The filled canvas; the new pixels, including any hair that was missed so far; and the
-        content image.
-    """
-    new, region = start.update, start.reinitialize
-    people, missed = people_finder.find(frame.content, canvas.people, new)
-    if optimizer.context.settings.keeps_subjects and not frame.has_paintings:
-        new, region = torch.maximum(new, missed), torch.maximum(region, missed)
-    kept = canvas.people.transform((1 - new).mul)
-    content = optimizer.build_content(frame, People(*map(torch.maximum, people, kept, strict=True)))
-    start = start._replace(update=new, reinitialize=region.ceil())
-    return optimizer.initialize_new_pixels(frame, canvas, start, people, content), new, content
+    update = _select_warped_pixels(keyframes, references, scope)
+    image = canvas.to_working_image()
+    return _Blend(canvas, image, confidence, torch.minimum(new, region), region, update)
 
 
 def _select_warped_pixels(
@@ -254,6 +242,7 @@ def _select_warped_pixels(
     return support * has_moved * clean_mask(has_moved)
 
 
+@retry_without_graphs
 def stylize_keyframe(interval: Interval, start: Keyframe, optimizer: FrameOptimizer) -> Keyframe:
     """Stylizes the keyframe at the end of an interval, starting from the previous keyframe.
 
@@ -263,9 +252,10 @@ def stylize_keyframe(interval: Interval, start: Keyframe, optimizer: FrameOptimi
     are left out, and marked in `Keyframe.validity`.
     """
     # 1. Warp the previous keyframe to this frame, and find what the warp does not show.
-    analysis = interval.changed[-1]
-    frame = analysis.upload(optimizer.context.device)
-    warped, confidence, flow, _ = advance_keyframe(start, interval.changed, frame)
+    analysis, device = interval.changed[-1], optimizer.context.device
+    assert interval.flows is not None
+    frame, (whole, recent) = analysis.upload(device), move(interval.flows[2:], device)
+    warped, confidence, flow, _ = advance_keyframe(start, frame.content, whole)
     warped = mark_changed_detail(warped, frame.content)
     new = find_new_pixels(warped, confidence)
     keeps_traces = frame.has_paintings or analysis.source.noise_gain >= _MAX_TRACE_NOISE_GAIN
@@ -281,7 +271,7 @@ def stylize_keyframe(interval: Interval, start: Keyframe, optimizer: FrameOptimi
         renewed = People(surround, surround, surround)
     surround = torch.maximum(surround, traces)
     new = torch.maximum(new, find_missed_hair(renewed.hair, warped.people))
-    untracked = find_untracked_pixels(interval.frames, optimizer.context.device)
+    untracked = find_untracked_pixels(interval.frames, frame.content, recent)
     interval_fraction = len(interval.frames) / optimizer.context.settings.video_mode.interval_frames
     restart = choose_restart(new, flow, untracked, renewed, surround, interval_fraction)
     warped = warped.with_maps({Map.SURROUND: surround})
@@ -295,4 +285,4 @@ def stylize_keyframe(interval: Interval, start: Keyframe, optimizer: FrameOptimi
         warm_start = WarmStart(image, update=mask, reinitialize=mask, targets=[target])
         optimized = optimizer.optimize(frame, warped, warm_start, plan_keyframe, people)
         warped = warped.blend(optimized, region)
-    return Keyframe(warped, 1 - restart.deferred, traces * region)
+    return Keyframe(warped.narrow(start.canvas.pixels.dtype), 1 - restart.deferred, traces * region)

@@ -13,7 +13,6 @@ from torch import Tensor
 
 from vidstyle.ops.filters import gaussian_blur, is_blank, mean_channel, ramp, soft_threshold
 from vidstyle.ops.pixels import to_pixels
-from vidstyle.ops.replay import replayable
 from vidstyle.ops.resize import resample
 from vidstyle.temporal.analysis import FrameContent
 from vidstyle.temporal.canvas import Canvas, Map
@@ -35,7 +34,6 @@ _CODEC_NOISE_GREY_LEVELS = 8
 """Soft threshold on colour changes, which drops codec noise, so that static regions stay still."""
 
 
-@replayable
 def render(canvas: Canvas, content: FrameContent) -> Tensor:
     """Returns the image to show, (1, 3, H, W), for the canvas and the content of a frame.
 

@@ -25,14 +25,17 @@ from vidstyle.nst.inputs import TemporalTarget, WarmStart
 from vidstyle.nst.schedule import plan_published_frame
 from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.pixels import to_unit_range
+from vidstyle.ops.replay import retry_without_graphs
 from vidstyle.temporal.analysis import DeviceFrame, estimate_flows
 from vidstyle.temporal.canvas import Canvas
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
+from vidstyle.temporal.motion import Motion
 from vidstyle.temporal.state import PropagationState
 from vidstyle.temporal.warm_start import warp_reference
 from vidstyle.types import Flow
 
 
+@retry_without_graphs
 def stylize_frame(frame: DeviceFrame, state: PropagationState, optimizer: FrameOptimizer) -> Canvas:
     """Stylizes frame i as in Ruder et al. 2016, given the state after frame i − 1."""
     analysis, context = frame.analysis, optimizer.context
@@ -69,7 +72,8 @@ def _warp_result(
     c is 0 where the two flows disagree, and on motion boundaries (eq. 5 and 6). Our flow is cruder
     than the paper's, so c is also 0 where the content does not match.
     """
-    reference = warp_reference(frame, result, backward)
+    flows = [to_tensor(flow, result.maps.device) for flow in (backward, forward)]
+    motion = Motion(flows[0], frame.analysis.is_camera_static)
+    reference = warp_reference(frame.content, result, motion)
     mismatch = disocclusion_mask(reference.confidence)
-    flows = (to_tensor(flow, mismatch.device) for flow in (backward, forward))
     return reference.warped, mismatch, non_occlusion_mask(*flows) * (1 - mismatch)

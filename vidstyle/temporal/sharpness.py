@@ -15,7 +15,7 @@ import torch
 from torch import Tensor
 
 from vidstyle.ops.filters import box_filter, gaussian_blur, gaussian_filter, is_blank
-from vidstyle.ops.pixels import add_change, subtract_exactly, to_luma
+from vidstyle.ops.pixels import add_change, to_luma
 from vidstyle.ops.resize import pool, resample, size_of
 
 _BAND_PX = 3
@@ -64,4 +64,4 @@ def _extract_bands(image: Tensor, needs_coarse: bool) -> list[Tensor]:
     if needs_coarse:  # the shading is smooth enough to be found at half the size
         half = resample(levels[1], (round(height / 2), round(width / 2)), "bilinear").float()
         levels.append(resample(gaussian_blur(half, _COARSE_SIGMA_PX), (height, width), "bilinear"))
-    return [subtract_exactly(fine, coarse) for fine, coarse in pairwise(levels)]
+    return [fine.float() - coarse for fine, coarse in pairwise(levels)]

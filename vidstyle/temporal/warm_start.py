@@ -12,13 +12,11 @@ import torch
 from torch import Tensor
 
 from vidstyle.flow.occlusion import disocclusion_mask, select_flow, warp_confidence
-from vidstyle.ops.convert import to_tensor
-from vidstyle.ops.replay import replayable
-from vidstyle.ops.warp import fit_camera_motion, sample
+from vidstyle.ops.warp import sample
 from vidstyle.progress import timed
-from vidstyle.temporal.analysis import DeviceFrame, FrameContent
+from vidstyle.temporal.analysis import FrameContent
 from vidstyle.temporal.canvas import Canvas, Map
-from vidstyle.types import Flow
+from vidstyle.temporal.motion import Motion
 
 
 class Reference(NamedTuple):
@@ -46,9 +44,9 @@ class Reference(NamedTuple):
 
 @timed("warping")
 def warp_reference(
-    frame: DeviceFrame,
+    content: FrameContent,
     canvas: Canvas,
-    flow: Flow,
+    motion: Motion,
     oversampled: Tensor | None = None,
     validity: Tensor | None = None,
 ) -> Reference:
@@ -58,29 +56,12 @@ def warp_reference(
     where that motion matches, so that passing objects do not drag the background's strokes along.
 
     Args:
-        flow: the flow from `frame` into `canvas`, as an array.
+        motion: the motion from the frame of `content` into `canvas`.
         validity: the `Keyframe.validity` mask if `canvas` is a keyframe. The warped
             mask multiplies the confidence.
         oversampled: see `Canvas.warp`.
     """
-    is_static, device = frame.analysis.is_camera_static, canvas.maps.device
-    camera = None
-    if validity is not None and not is_static:
-        camera = to_tensor(fit_camera_motion(flow), device)
-    flows = to_tensor(flow, device), camera
-    return _warp(frame.content, canvas, *flows, is_static, oversampled, validity)
-
-
-@replayable
-def _warp(
-    content: FrameContent,
-    canvas: Canvas,
-    flow: Tensor,
-    camera: Tensor | None,
-    is_static: bool,
-    oversampled: Tensor | None,
-    validity: Tensor | None,
-) -> Reference:
+    flow, is_static, camera = motion
     descriptors, noise = (content.descriptor, canvas.descriptor), content.noise.margin
     if is_static or camera is not None:
         flow, confidence = select_flow(*descriptors, flow, camera, noise)

@@ -6,7 +6,7 @@ import pytest
 
 from tests.clips import make_clip
 from tests.pipeline.helpers import Interrupted, Recorder, fast_keywords, read_files
-from vidstyle import stylize
+from vidstyle import concurrency, stylize
 from vidstyle.media.decoding.source import open_source
 from vidstyle.media.decoding.video_decoder import VideoDecoder
 from vidstyle.media.encoding import video_encoder as video
@@ -64,10 +64,11 @@ def test_output_does_not_depend_on_the_cores(name, composites, clip, use_cores, 
         assert read_output(stylize(clip, [], tmp_path / name, **options)) == expected
 
 
-@pytest.mark.parametrize(("cores", "read_count"), [(2, LENGTH), (16, 0)])
+@pytest.mark.parametrize(("cores", "read_count"), [(2, LENGTH - 4), (16, 0)])
 def test_saved_frames_are_read_only_on_few_cores(
     cores, read_count, clip, use_cores, tmp_path, monkeypatch
 ):
+    """With few cores, only the last frame of each chunk comes from memory."""
     use_cores(cores)
     reads = []
     spy(monkeypatch, FrameStore, "read_frame", lambda _, index: reads.append(index))
@@ -75,22 +76,25 @@ def test_saved_frames_are_read_only_on_few_cores(
     assert len(reads) == read_count
 
 
+@pytest.mark.parametrize("strength", [1, 0.5])
 def test_stalled_encoder_spills_to_disk_and_the_next_chunk_passes_it(
-    clip, use_cores, tmp_path, monkeypatch
+    strength, clip, use_cores, tmp_path, monkeypatch
 ):
-    expected = stylize(clip, [], tmp_path / "expected.mp4", **NO_STYLE).read_bytes()
+    options = NO_STYLE | {"strength": strength}
+    expected = stylize(clip, [], tmp_path / "expected.mp4", **options).read_bytes()
     use_cores(16)
     has_passed, reads = threading.Event(), set()
 
-    def stall_first(files, *_):
+    def stall_first(files, *arguments, write=encoder.write_chunk):
         if files[0].name.startswith("0000000"):
             assert has_passed.wait(20)
+        write(files, *arguments)
         has_passed.set()
 
     monkeypatch.setattr(encoder, "_MAX_HELD_FRAMES", 1)
-    spy(monkeypatch, encoder, "write_chunk", stall_first)
+    monkeypatch.setattr(encoder, "write_chunk", stall_first)
     spy(monkeypatch, FrameStore, "read_frame", lambda _, index: reads.add(index))
-    assert stylize(clip, [], tmp_path / "out.mp4", **NO_STYLE).read_bytes() == expected
+    assert stylize(clip, [], tmp_path / "out.mp4", **options).read_bytes() == expected
     assert reads.intersection(range(CHUNK)) == set(range(2, CHUNK))
 
 
@@ -111,6 +115,14 @@ def test_job_that_is_interrupted_inside_a_chunk_leaves_no_thread_and_resumes(
         FrameStore(tmp_path / "out.mp4.vidstyle").frame_file(CHUNK + 1).write_bytes(b"damaged")
     assert stylize(clip, [], tmp_path / "out.mp4", **NO_STYLE).read_bytes() == expected
     assert len(caplog.messages) == is_damaged
+
+
+def test_job_has_two_pools_whatever_its_shots(clip, use_cores, tmp_path, monkeypatch):
+    use_cores(16)
+    pools = []
+    spy(monkeypatch, concurrency, "ThreadPoolExecutor", lambda *arguments: pools.append(arguments))
+    stylize(clip, [], tmp_path / "out.mp4", cuts=["5f", "9f"], strength=0.5, **NO_STYLE)
+    assert len(pools) == 2
 
 
 def test_error_of_a_streaming_encoder_ends_the_job(clip, use_cores, tmp_path, monkeypatch):

@@ -1,24 +1,14 @@
-"""Reads consecutive ranges of frames with one decoder, and ahead of their use."""
+"""Reads consecutive ranges of frames with one decoder."""
 
-from collections.abc import Callable, Generator, Iterator
-from contextlib import closing
-from itertools import repeat
+from collections.abc import Callable, Iterator
+from itertools import islice
 
-from vidstyle.concurrency import parallel_map, thread_count
-
-
-def read_ahead[Item](items: Iterator[Item]) -> Generator[Item]:
-    """Yields items other than None, which a thread reads a few items ahead."""
-    read = parallel_map(
-        lambda _: next(items, None), repeat(None), thread_count() // 2 or 1, threads=1
-    )
-    with closing(read):
-        while (item := next(read)) is not None:
-            yield item
+_MAX_SKIPPED_FRAMES = 500
+"""Number of frames that are read and dropped rather than passed by a seek: those of two chunks."""
 
 
 class FrameCursor[Item]:
-    """Reads ranges of frames, and seeks only if a range does not continue the range before.
+    """Reads ranges of frames, and seeks only if a range does not follow soon after the last.
 
     Seeking in an MPEG stream decodes from the start, which must not happen for every shot.
 
@@ -34,10 +24,11 @@ class FrameCursor[Item]:
     def read(self, indices: range) -> Iterator[Item]:
         """Lazily yields the frames with these indices."""
         for index in indices:
-            if index != self._next_index:
-                self._frames = self._read_from(index)
+            skipped = index - self._next_index
+            if self._next_index < 0 or not 0 <= skipped <= _MAX_SKIPPED_FRAMES:
+                self._frames, skipped = self._read_from(index), 0
             self._next_index = -1  # in case of an error
-            frame = next(self._frames)
+            frame = next(islice(self._frames, skipped, None))
             self._next_index = index + 1
             yield frame
 

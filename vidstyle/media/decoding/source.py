@@ -16,14 +16,13 @@ import cv2
 import numpy as np
 from PIL import ImageSequence
 
-from vidstyle.concurrency import parallel_map, thread_count
+from vidstyle.concurrency import parallel_map, read_ahead, thread_count
 from vidstyle.config.sections import SourceSettings
 from vidstyle.config.settings import Settings
 from vidstyle.config.values import ShotEntry
 from vidstyle.errors import MediaError, UsageError
 from vidstyle.limits import describe_excess
 from vidstyle.media.color_spaces import needs_conversion, to_srgb
-from vidstyle.media.decoding.cursor import read_ahead
 from vidstyle.media.decoding.timeline import (
     build_timeline,
     cut_numbers,
@@ -236,7 +235,7 @@ class Source:
     def frames_ahead(self, first: int = 0) -> Generator[Frame]:
         """Yields what `frames` yields, decoded and converted a few frames ahead on threads."""
         images, threads = self._decode_ahead(first), _count_converters()
-        convert = partial(parallel_map, threads=threads) if threads else map
+        convert = partial(parallel_map, count=threads) if threads else map
         return read_ahead(convert(self._convert_decoded, images))
 
     def digested_frames(self) -> Iterator[tuple[Frame, bytes]]:

@@ -22,7 +22,7 @@ from av.stream import Disposition, Stream
 from av.video.frame import VideoFrame
 from av.video.stream import VideoStream
 
-from vidstyle.concurrency import parallel_map, thread_count
+from vidstyle.concurrency import parallel_map, read_ahead, thread_count
 from vidstyle.errors import MediaError
 from vidstyle.media.color_spaces import (
     HLG,
@@ -32,7 +32,6 @@ from vidstyle.media.color_spaces import (
     has_alpha,
     to_rgb,
 )
-from vidstyle.media.decoding.cursor import read_ahead
 from vidstyle.media.decoding.timeline import exact_rate, has_variable_rate, snap_to_frame_rate
 from vidstyle.media.diagnostics import capture_ffmpeg_log
 from vidstyle.media.images.headers import check_file_size
@@ -141,7 +140,7 @@ class VideoDecoder:
         # Two threads must not convert a repeated frame at once.
         runs = read_ahead([*run] for _, run in groupby(frames, id))
         return chain.from_iterable(
-            parallel_map(lambda run: [self._to_image(*run[0])] * len(run), runs, threads=threads)
+            parallel_map(lambda run: [self._to_image(*run[0])] * len(run), runs, threads)
         )
 
     def _select(self, numbers: Sequence[int]) -> Iterator[_DecodedFrame]:

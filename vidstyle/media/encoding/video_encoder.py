@@ -304,7 +304,7 @@ def _to_video_frames(
         return frame.time, from_rgb(image, pixel_format.name)
 
     start = None
-    for time, video_frame in parallel_map(convert, frames, threads=math.ceil(thread_count() / 3)):
+    for time, video_frame in parallel_map(convert, frames, math.ceil(thread_count() / 3)):
         start = time if start is None else start
         video_frame.color_primaries = video_frame.color_trc = BT709  # ProRes ignores the context's
         video_frame.time_base = clock

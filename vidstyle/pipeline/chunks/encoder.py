@@ -1,10 +1,10 @@
 """Finishes and encodes the chunks of a job in background threads, while stylization goes on."""
 
 import logging
-import sys
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator
-from concurrent.futures import CancelledError, Future, wait
-from functools import cached_property, partial
+from concurrent.futures import CancelledError, Future
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from threading import Condition
@@ -29,7 +29,7 @@ from vidstyle.pipeline.chunks.store import (
 from vidstyle.pipeline.job.job_inputs import JobInputs
 from vidstyle.pipeline.workspace.frame_store import UnreadableFrameError
 from vidstyle.progress import Progress, timed
-from vidstyle.types import Frame, ImageArray, MaskReader
+from vidstyle.types import Frame, ImageArray
 
 logger = logging.getLogger(__name__)
 
@@ -41,8 +41,8 @@ interval at a time. An encoder that falls further behind reads the saved copies.
 class ChunkEncoder:
     """Finishes stylized frames and encodes them into chunks.
 
-    With `CORES_PER_ENCODER` cores, a chunk is *streamed*: its encoding starts with its first frame,
-    and takes the frames from memory. Otherwise, the encoding starts once all frames are saved.
+    With `CORES_PER_ENCODER` cores, the encoding of a chunk starts with its first frame, and takes
+    the frames from memory. Otherwise, it starts with its last frame.
 
     Use the encoder as a context manager. Leaving the `with` block abandons the chunks that are
     being encoded, and keeps their frames.
@@ -52,34 +52,30 @@ class ChunkEncoder:
         self.frames = chunks.frames
         self._inputs = inputs
         self._chunks = chunks
-        self._can_stream = count_cores() >= CORES_PER_ENCODER
-        self._thread_count = count_encoders()
-        self._background = TaskQueue[None](self._thread_count)
-        self._tasks: dict[range, Future[None]] = {}
+        self._starts_early = count_cores() >= CORES_PER_ENCODER
+        self._max_tasks = count_encoders()
+        self._lanes = TaskQueue(is_lane=True)
+        self._tasks: deque[Future[None]] = deque()
+        """The chunks that are being encoded, or wait for that, oldest first."""
+        self._latest: range | None = None
+        """The chunk of the latest task."""
         self._images: dict[int, ImageArray] = {}
-        self._awaited = range(0)
-        """Indices of the frames that the current chunk's encoder has to wait for."""
+        self._awaited: range | None = range(0)
+        """Indices of the frames that an encoder has to wait for, or None once it is closed."""
         self._arrival = Condition()
-        self._is_closed = False
-        self._current_chunk: range | None = None
-        self._backlog_frames = 0
         self._open_count = sum(map(len, chunks.open_chunks()))
         self._encoded_count = 0
-        self._cursors = {
-            needs_original: FrameCursor(partial(inputs.source.frame_pairs, other))
-            for needs_original, other in ((False, inputs.source), (True, inputs.output_source))
-        }
+        self._idle_readers: list[_InputReader] = []
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._is_closed = True
-        self._await(range(0))
-        self._background.close()
+        self._await(None)
+        self._lanes.close()
 
     def advance(self, index: int, image: ImageArray, stop: int) -> None:
-        """Takes a saved frame, and starts encoding its chunk or the chunk before, if possible.
+        """Takes a saved frame, and starts encoding its chunk, if it is time.
 
         The call blocks if the encoders are more than `MAX_BACKLOG_FRAMES` frames behind.
 
@@ -88,36 +84,33 @@ class ChunkEncoder:
             stop: the index up to which the caller will pass, in order, all frames that are missing.
         """
         chunk = self.frames.chunk_of(index)
-        if chunk != self._current_chunk:
-            self._end_current_chunk()
-            self._current_chunk = chunk
-        is_streamed = chunk in self._tasks
-        if is_streamed or (
-            self._can_stream and self._chunks.has_all_frames(chunk, range(index, stop))
-        ):
-            if len(self._images) < self._thread_count * _MAX_HELD_FRAMES:
-                self._images[index] = image
-            self._await(range(index + 1, stop))
-            if not is_streamed:
-                self._tasks[chunk] = self._background.submit(self._store, chunk, Progress())
-        self._backlog_frames += 1
-        is_behind = self._backlog_frames > MAX_BACKLOG_FRAMES
-        self._collect(self._max_pending if is_behind else sys.maxsize)
+        is_last = index + 1 in (chunk.stop, stop)
+        is_started = chunk == self._latest
+        is_due = not is_started and (self._starts_early or is_last)
+        is_due = is_due and self._chunks.has_all_frames(chunk, range(index, stop))
+        if (is_started or is_due) and len(self._images) < self._max_tasks * _MAX_HELD_FRAMES:
+            self._images[index] = image
+        self._await(range(index + 1, stop))
+        if is_due:
+            turn = self._tasks[-self._max_tasks] if len(self._tasks) >= self._max_tasks else None
+            self._tasks.append(self._lanes.submit(self._store, chunk, Progress(), after=turn))
+            self._latest = chunk
+        is_behind = is_last or index - chunk.start >= MAX_BACKLOG_FRAMES
+        self._collect(self._max_tasks - (chunk != self._latest) if is_behind else len(self._tasks))
 
     def finish(self) -> None:
-        """Encodes the last saved frame's chunk, if all its frames are saved, and waits."""
-        self._end_current_chunk()
-        self._collect()
+        """Waits for the chunks that are being encoded."""
+        self._await(range(0))
+        self._collect(0)
 
     def encode_ready_chunks(self, progress: Progress) -> None:
         """Encodes each remaining chunk whose frames are all saved, on the calling thread.
 
         Progress is reported as the stage "encoding", in frames of the chunks that were open.
         """
-        self._await(range(0))
-        self._collect()
-        if self._current_chunk in self._tasks:  # a background thread must not call `progress`
+        if self._tasks:  # a background thread must not call `progress`
             progress.stage("encoding", self._encoded_count, total=self._open_count)
+        self.finish()
         for chunk in self._chunks.open_chunks():
             self.encode(chunk, progress)
 
@@ -137,7 +130,7 @@ class ChunkEncoder:
             self._encoded_count += len(chunk)
         except UnreadableFrameError:
             if not self._chunks.is_encoded(chunk):
-                self.delete_damaged_frames({*chunk}.difference(self._awaited))
+                self.delete_damaged_frames({*chunk}.difference(self._awaited or ()))
 
     def unify_headers(self) -> None:
         """Encodes again the chunks of a video that cannot be joined with this version's chunks.
@@ -180,25 +173,12 @@ class ChunkEncoder:
                 logger.warning("%s is damaged; the frame has to be recomputed", file)
                 file.unlink(missing_ok=True)
 
-    @property
-    def _max_pending(self) -> int:
-        """The number of running or queued tasks that leaves a thread for the current chunk."""
-        return self._thread_count - (self._current_chunk not in self._tasks)
-
-    def _end_current_chunk(self) -> None:
-        """Waits for a thread for the last saved frame's chunk, and submits it unless streamed."""
-        self._await(range(0))
-        self._collect(self._max_pending)
-        chunk, self._current_chunk, self._backlog_frames = self._current_chunk, None, 0
-        if chunk is not None and chunk not in self._tasks:
-            self._tasks[chunk] = self._background.submit(self.encode, chunk, Progress())
-
-    def _collect(self, max_pending: int = 0) -> None:
+    def _collect(self, max_pending: int) -> None:
         """Waits until at most `max_pending` tasks remain, and raises the error of a failed task."""
-        for _ in self._background.results(max_pending):
-            pass
+        while self._tasks and (len(self._tasks) > max_pending or self._tasks[0].done()):
+            self._tasks.popleft().result()
 
-    def _await(self, indices: range) -> None:
+    def _await(self, indices: range | None) -> None:
         """Names the frames that are still to come. All others are then read without waiting."""
         with self._arrival:
             self._awaited = indices
@@ -207,8 +187,8 @@ class ChunkEncoder:
     def _wait_for(self, index: int) -> int:
         """Returns a frame's index once the frame is saved."""
         with self._arrival:
-            self._arrival.wait_for(lambda: index not in self._awaited)
-        if self._is_closed:
+            self._arrival.wait_for(lambda: index not in (self._awaited or ()))
+        if self._awaited is None:
             raise CancelledError
         return index
 
@@ -221,34 +201,43 @@ class ChunkEncoder:
 
         def report_frames() -> Iterator[Frame]:
             for shot, frames in find_shots(self.frames.layout.shots, chunk):
-                for frame in self._finish(frames, shot.look):
+                for frame in self._finish(frames, shot.look, reader):
                     stop_if_abandoned()
                     done = self._encoded_count + frame.index - chunk.start
                     progress.stage("encoding", done, total=max(self._open_count, done + 1))
                     yield frame
 
+        try:
+            reader = self._idle_readers.pop()
+        except IndexError:
+            reader = _InputReader(self._inputs)
         self._write_frames(files, report_frames)
+        self._idle_readers.append(reader)
 
     def _write_frames(self, files: list[Path], read_frames: Callable[[], Iterable[Frame]]) -> None:
         job, times = self._inputs.job, self._inputs.source.times
         write_chunk(files, job.output, read_frames, times, self._inputs.output_info, job.settings)
 
-    def _finish(self, frames: range, look: int) -> Iterator[Frame]:
+    def _finish(self, frames: range, look: int, reader: _InputReader) -> Iterator[Frame]:
         """Yields the finished frames with these indices, which all have one look."""
         inputs = self._inputs
-        schedule = inputs.open_schedule(look, self._masks)
+        schedule = inputs.open_schedule(look, reader.masks)
         settings, is_painted = inputs.looks[look].settings, bool(inputs.job.paintings)
         finisher = FrameFinisher(settings, inputs.job.render_format, schedule, is_painted)
         images = parallel_map(self._read_image, map(self._wait_for, frames))
-
-        def read_inputs(needs_original: bool) -> Iterator[tuple[Frame, Frame]]:
-            # The cursors and the masks keep their position, so the chunks take turns with them.
-            wait(task for chunk, task in self._tasks.copy().items() if chunk.stop <= frames.start)
-            return self._cursors[needs_original].read(frames)
-
         stylized = map(inputs.source.to_frame, frames, images, strict=True)
-        return finisher.finish_all(stylized, read_inputs, inputs.output_info.has_alpha)
+        return finisher.finish_all(
+            stylized, partial(reader.read, frames), inputs.output_info.has_alpha
+        )
 
-    @cached_property
-    def _masks(self) -> list[MaskReader]:
-        return self._inputs.open_masks(self._inputs.output_source)
+
+class _InputReader:
+    """The input and the masks for one encoder, which keep their position for its next chunk."""
+
+    def __init__(self, inputs: JobInputs) -> None:
+        self.masks = inputs.open_masks(inputs.output_source)
+        sources = inputs.source, inputs.output_source
+        self._cursors = [FrameCursor(partial(inputs.source.frame_pairs, x)) for x in sources]
+
+    def read(self, frames: range, needs_original: bool) -> Iterator[tuple[Frame, Frame]]:
+        return self._cursors[needs_original].read(frames)

@@ -33,8 +33,9 @@ class ConformedShot(NamedTuple):
     now: range | None
     """The shot's frames in the new edit, or None if the shot is gone or joined."""
     status: str
-    """Is "kept", "kept, but …" with the number of frames to stylize, or why all will be stylized. An
-    old shot is "gone", or "joined" if it is part of another. A note on a dissolve may follow."""
+    """Is "kept", "kept, but …" with the number of frames to stylize, or why all will be stylized.
+    An old shot is "gone", or "joined" if it is part of another. A note on a dissolve may follow.
+    """
 
 
 class FrameReuse:
