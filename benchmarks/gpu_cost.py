@@ -1,8 +1,8 @@
 """Counts what a job asks of a GPU, stage by stage, without a GPU.
 
     python -m benchmarks.gpu_cost CLIP [--frames 49] [--size 1920] [--by FUNCTION ...]
-    PYTHONPATH=CHECKOUT:. python -P -m benchmarks.gpu_cost CLIP    # an earlier release
 
+To count an earlier release, copy this file and `tests/simulation.py` into its checkout.
 The job runs on the simulated card of `tests/simulation.py`. All figures are per frame of the job.
 
     calls      operators and replays that Python starts
@@ -53,11 +53,8 @@ def count_bytes(tensor: torch.Tensor) -> int:
 
 def measure(operator, args, kwargs, result) -> Counter:
     """Returns the cost of an operator on the card."""
-    if operator is aten._foreach_copy_.default:
-        copies = (
-            measure(aten.copy_.default, pair, {}, pair[0]) for pair in zip(*args[:2], strict=True)
-        )
-        return sum(copies, Counter())
+    if operator in (aten._foreach_copy_.default, aten._foreach_mul.Scalar):
+        return sum((measure(aten.copy_.default, (x, x), {}, x) for x in args[0]), Counter())
     operands = args, [value for name, value in kwargs.items() if name != "out"]
     inputs, outputs = ([x for x in tree_iter(y) if torch.is_tensor(x)] for y in (operands, result))
     read, written = ([*map(count_bytes, tensors)] for tensors in (inputs, outputs))

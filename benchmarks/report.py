@@ -25,6 +25,7 @@ from contextlib import contextmanager, nullcontext, redirect_stderr, redirect_st
 from pathlib import Path
 from unittest.mock import patch
 
+import cv2
 import numpy as np
 
 from vidstyle import VidstyleError, cli
@@ -55,7 +56,12 @@ MAX_DIFFERENCE = 3.0
 `--content-weight 1.5` gives 3.3 to 4.4."""
 MAX_GPU_PATCH_DIFFERENCE = 13.0
 """The limit on a GPU for cases with patches, where other rounding selects other patches. An H200
-gives up to 9.7, and a GPU's kernels on a CPU up to 11.1. Without patches, an H200 gives 0.9."""
+gives up to 9.7. That hides a faulty optimiser, which the case without patches shows."""
+MAX_DETAIL_CHANGE = 0.025
+"""Largest relative change of the amount of fine detail, which hardly depends on the choice of
+patches. Another seed changes it by up to 1.5 %, and leaving out the patches by 4 to 27 %."""
+DETAIL_SIGMA_PX = 1.5
+"""Standard deviation of the blur that removes what counts as fine detail."""
 MAX_REAL_JOB_DIFFERENCE = 9.0
 """Mean, in 8-bit grey levels, with the precision of a real job. bfloat16 gives up to 6.5 on a
 healthy CPU, and TF32 adds up to 0.2 on an H200."""
@@ -111,18 +117,27 @@ def choose_tolerance(name: str, device: str) -> float:
     return MAX_GPU_PATCH_DIFFERENCE if has_patches and device != "cpu" else MAX_DIFFERENCE
 
 
+def detail_change(name: str, result: np.ndarray) -> float:
+    """Returns the fraction by which the amount of fine detail differs from the golden file's."""
+    images = result, read_image(GOLDEN_DIRECTORY / f"{name}.png")
+    greys = (image.mean(axis=2) for image in images)
+    new, old = (abs(x - cv2.GaussianBlur(x, (0, 0), DETAIL_SIGMA_PX)).mean() for x in greys)
+    return abs(new / old - 1)
+
+
 def check_golden_case(name: str, device: str, settings: Settings) -> bool:
     """Prints how far a case is off in float32 and in a real job. Returns whether both pass."""
     exact = stylize_golden_case(name, device, settings.model)
     real = stylize_golden_case(name, device, settings.model, settings.bfloat16, tf32=True)
     exact_error, real_error = golden_difference(name, exact), golden_difference(name, real)
-    tolerance = choose_tolerance(name, device)
+    tolerance, detail = choose_tolerance(name, device), detail_change(name, exact)
     real_tolerance = max(tolerance, MAX_REAL_JOB_DIFFERENCE)
-    passes = exact_error < tolerance and real_error < real_tolerance
+    passes = exact_error < tolerance and real_error < real_tolerance and detail < MAX_DETAIL_CHANGE
     print(
         f"- {name}: {'ok' if passes else 'FAILED'}, "
         f"off by {exact_error:.1f} of {tolerance:g} grey levels in float32, "
-        f"and by {real_error:.1f} of {real_tolerance:g} with a real job's precision"
+        f"and by {real_error:.1f} of {real_tolerance:g} with a real job's precision; "
+        f"the detail differs by {detail:.1%}, and may by {MAX_DETAIL_CHANGE:.1%}"
     )
     return passes
 

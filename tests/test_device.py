@@ -389,6 +389,7 @@ def test_kernels_of_a_gpu_pass_its_check(name, monkeypatch):
     monkeypatch.setattr(weights, "_load_file", load_for_torch_kernels)
     result = report.stylize_golden_case(name, "cpu")
     assert report.golden_difference(name, result) < report.choose_tolerance(name, "cuda")
+    assert report.detail_change(name, result) < report.MAX_DETAIL_CHANGE
 
 
 def read_flags():

@@ -65,6 +65,28 @@ def test_large_golden_video_needs_the_half_network_and_reaches_the_quarter(monke
     assert report.golden_difference(name, result) > 2 * report.MAX_DIFFERENCE
 
 
+@pytest.mark.slow
+def test_gpu_check_fails_without_the_optimizer(monkeypatch):
+    def keep_start(objective, image, *options):
+        lbfgs(objective, image, *options)  # an optimiser has to report its steps
+        return image
+
+    monkeypatch.setitem(OPTIMIZERS, "lbfgs", keep_start)
+    name = "large-video_linocut"
+    result = report.stylize_golden_case(name, "cpu")
+    assert report.golden_difference(name, result) > 2 * report.choose_tolerance(name, "cuda")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "name", [name for name, case in report.GOLDEN_CASES.items() if case[-1] is report.SMALL]
+)
+def test_gpu_check_fails_without_the_patches(name, monkeypatch):
+    monkeypatch.setitem(report.SMALL, "patches", False)
+    result = report.stylize_golden_case(name, "cpu")
+    assert report.detail_change(name, result) > report.MAX_DETAIL_CHANGE
+
+
 @default_torch_state()
 def find_tf32_uses():
     """Returns whether the convolutions and the matrix products of a job would now use TF32."""

@@ -21,6 +21,7 @@ pytestmark = [pytest.mark.gpu, pytest.mark.skipif(DEVICE == "cpu", reason="needs
 def test_result_is_close_to_golden_file(name):
     result = report.stylize_golden_case(name, DEVICE)
     assert report.golden_difference(name, result) < report.choose_tolerance(name, DEVICE)
+    assert report.detail_change(name, result) < report.MAX_DETAIL_CHANGE
 
 
 @pytest.mark.parametrize("statistic", [gram, STYLE_LOSSES["gram"].statistic])

@@ -27,8 +27,8 @@ BACKEND_FLAGS = {
     "mkldnn.matmul.fp32_precision": "ieee",
     "mkldnn.conv.fp32_precision": "ieee",
 }
-"""The attributes of `torch.backends` with which jobs run, whatever the caller has chosen. The caller
-decides on `cudnn.enabled`, which ComfyUI turns off for the AMD cards on which MIOpen is slow."""
+"""The attributes of `torch.backends` with which jobs run, whatever the caller has chosen.
+The caller decides on `cudnn.enabled`, which ComfyUI turns off for AMD cards with a slow MIOpen."""
 _MIN_CURRENT_CAPABILITY = 7.5
 """Lowest compute capability of an NVIDIA card that torch's builds for CUDA 13 support."""
 

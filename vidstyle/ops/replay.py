@@ -268,7 +268,10 @@ def _run(function: Callable[..., Any], arguments: _Arguments, used: list[object]
 
 def _clone(value: Any) -> Any:
     """Returns a value with a copy of each distinct tensor."""
-    copies = {key: tensor.clone() for key, tensor in _list_tensors(value).items()}
+    if not (tensors := _list_tensors(value)):
+        return value
+    # One call copies them all, and a factor of True keeps each dtype.
+    copies = dict(zip(tensors, torch._foreach_mul([*tensors.values()], True), strict=True))
     return map_tensors(lambda tensor: copies[id(tensor)], value)
 
 
