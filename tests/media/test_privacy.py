@@ -120,6 +120,12 @@ def test_title_is_no_serial_number():
     assert [text for text in titles + numbers if filter_tags({"title": text})] == titles
 
 
+def test_title_with_coordinates_in_any_language_stays_behind():
+    titles = ["01.08.2026 to 15.08.2026", "Pi is 3.14159", "Lap times 31.245 / 30.998"]
+    positions = ["Breite 52,5200 Länge 13,4050", *READINGS[3:]]
+    assert [text for text in titles + positions if filter_tags({"title": text})] == titles
+
+
 def test_only_fonts_stay_attached(tmp_path):
     original = make_clip(tmp_path / "in.mkv", extras=Extras(font=b"SECRET"))
     assert b"SECRET" in convert(original, tmp_path / "a.mkv").read_bytes()
@@ -248,10 +254,10 @@ def test_comments_in_subtitles_stay_behind(tmp_path, script, styling, target, ca
 @pytest.mark.parametrize("suffix", [".mp4", ".mov", ".mkv", ".webm"])
 def test_free_text_of_a_video_stays_behind(tmp_path, suffix, caplog):
     tags = dict.fromkeys(["comment", "description", "keywords", "synopsis"], "SECRET Street")
-    extras = Extras(metadata=tags, chapters=[(0, 0.2, LECTURE[2])])
+    extras = Extras(metadata=tags, chapters=[(0, 0.2, SPEECH[5])])
     output = convert(make_clip(tmp_path / "in.mkv", extras=extras), tmp_path / f"a{suffix}")
     assert b"SECRET" not in output.read_bytes()
-    assert LECTURE[2].encode() in output.read_bytes()
+    assert SPEECH[5].encode() in output.read_bytes()
     assert [line.split(": ")[-1] for line in caplog.messages] == ["comments (for privacy)"]
 
 

@@ -60,6 +60,8 @@ _POSITION = re.compile(
 )
 """Pattern of the unambiguous spellings of geographic coordinates. U+FFFD stands for the degree sign
 of another encoding than UTF-8."""
+_PRECISE_PAIR = re.compile(r"(?:(?<!\d)(?<!\d\.)\d{1,3}[.,٫]\d{4}.*?){2}", re.DOTALL)
+"""Pattern of two numbers with four or more decimals, with any words between. Dates do not match."""
 _SERIAL_NUMBER = re.compile(
     r"""(serial[ _]?(number|no)|\bs/n|\bsn:)\W{0,3}[a-z]*\d\w{3}
     |\b(serial|sn)\W{0,3}(?!s\d+e\d+\b)[a-z]*(\d{5}|\d\w{5})""",
@@ -156,4 +158,5 @@ def _is_private(value: object) -> bool:
         texts = [value.decode("utf-16-le", "replace"), value.decode(errors="replace")]
     elif isinstance(value, str):  # Pillow reads UTF-8 as Latin-1
         texts = [value, value.encode("latin-1", "replace").decode(errors="replace")]
-    return any(has_position(text) or _SERIAL_NUMBER.search(text) for text in texts)
+    patterns = _POSITION, _PRECISE_PAIR, _SERIAL_NUMBER
+    return any(pattern.search(text) for pattern in patterns for text in texts)

@@ -143,12 +143,24 @@ def test_frames_without_a_timestamp_do_not_move_the_others(tmp_path, b_frames, u
     assert identify(read(path)) == [*range(40)]
 
 
+def split_avif(data):
+    """Stores the picture of an AVIF in two extents, as a progressive file stores its layers."""
+    data, start = bytearray(data), data.index(b"iloc") + 16
+    count, offset, length = struct.unpack_from(">HII", data, start)
+    assert count == 1
+    data[start : start + 10] = struct.pack(">H4I", 2, offset + 8, 9, offset + 17, length - 9)
+    for size in (data.index(name) - 4 for name in (b"meta", b"iloc")):
+        struct.pack_into(">I", data, size, struct.unpack_from(">I", data, size)[0] + 8)
+    return bytes(data)
+
+
+@pytest.mark.parametrize("store", [bytes, split_avif])
 @pytest.mark.parametrize(("primaries", "transfer"), [(9, 18), (9, 16), (12, 13)])
-def test_avif_has_the_colours_of_a_video_with_its_tags(tmp_path, primaries, transfer):
+def test_avif_has_the_colours_of_a_video_with_its_tags(tmp_path, primaries, transfer, store):
     image = np.full((48, 64, 3), (64, 160, 96), np.uint8)
     options = {"quality": 100, "subsampling": "4:4:4"}
     Image.fromarray(image).save(tmp_path / "a.avif", **options)
-    data = (tmp_path / "a.avif").read_bytes()
+    data = store((tmp_path / "a.avif").read_bytes())
     tags = b"nclx" + struct.pack(">HH", primaries, transfer)
     (tmp_path / "a.avif").write_bytes(data.replace(b"nclx\0\1\0\x0d", tags))
     colors = Colors(primaries=primaries, transfer=transfer)

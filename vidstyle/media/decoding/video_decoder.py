@@ -48,6 +48,8 @@ _ALLOWED_DEMUXERS = "mov,matroska,avi,mpeg,mpegts,mxf,asf,flv,ogg,dv,rm,gif,apng
 
 Playlist formats are excluded, because a playlist can make FFmpeg open arbitrary files.
 """
+_BARE_DEMUXERS = "h264,hevc,vvc,obu,av1,m4v,mpegvideo,vc1"
+"""FFmpeg's names of the formats of video streams without a container."""
 _ALPHA_DECODERS = {"vp8": "libvpx", "vp9": "libvpx-vp9"}
 """Decoders that read the alpha channel, by the name of FFmpeg's native decoder that ignores it."""
 _SIDE_DATA_NAMES = {
@@ -77,6 +79,8 @@ crashes.
 
 type _DecodedFrame = tuple[VideoFrame, Fraction]
 """A decoded frame and its sample aspect ratio (the width of a pixel over its height)."""
+type _ShownFrame = tuple[VideoFrame, Fraction, bytes | None]
+"""A `_DecodedFrame`, and the display matrix that holds for it."""
 
 
 class VideoDecoder:
@@ -143,7 +147,7 @@ class VideoDecoder:
             parallel_map(lambda run: [self._to_image(*run[0])] * len(run), runs, threads)
         )
 
-    def _select(self, numbers: Sequence[int]) -> Iterator[_DecodedFrame]:
+    def _select(self, numbers: Sequence[int]) -> Iterator[_ShownFrame]:
         """Yields the decoded frame for each number, or the frame that replaces a corrupt one."""
         frames = self._decode_from(numbers[0])
         current = next(frames, None)
@@ -166,7 +170,9 @@ class VideoDecoder:
                 )
             yield current
 
-    def _to_image(self, frame: VideoFrame, sample_aspect_ratio: Fraction) -> ImageArray:
+    def _to_image(
+        self, frame: VideoFrame, sample_aspect_ratio: Fraction, matrix: bytes | None
+    ) -> ImageArray:
         """Returns a frame in RGB, shaped as in a player: cropped, upright, with square pixels."""
         with _translate_errors(self._path):
             image = to_rgb(frame)
@@ -175,21 +181,25 @@ class VideoDecoder:
             image = image[top : frame.height - bottom, left : frame.width - right]
         if abs(sample_aspect_ratio - 1) > 0.01:  # ignore rounding, such as 1281:1280
             image = resize(image, _stretch(self._path, size_of(image), sample_aspect_ratio))
-        return _apply_display_matrix(image, frame)
+        return _apply_display_matrix(image, matrix) if matrix else image
 
-    def _decode_from(self, first: int) -> Iterator[_DecodedFrame]:
+    def _decode_from(self, first: int) -> Iterator[_ShownFrame]:
         """Decodes and deinterlaces, starting at a seek point before frame number `first`."""
         with open_video(self._path) as (container, stream), _translate_errors(self._path):
-            if first:
+            frames, matrix = _decode_progressive(container, stream), None
+            if first and self._can_seek(container, self._timestamps[first]):
+                # Only the first packet may name a rotation, or an encoder that needs a workaround.
+                for frame, _ in islice(frames, 1):
+                    matrix = _read_display_matrix(frame)
                 self.seek(container, self._timestamps[first])
-            decoded = _decode_valid_frames(container, stream)
-            frames = _apply_filters(decoded, _DEINTERLACE, _DELETE_ICC_PROFILE)
-            if not self._is_counted:
-                yield from frames
-                return
-            for (frame, ratio), time in zip(frames, self._timestamps, strict=False):
-                frame.time_base, frame.pts = Fraction(1, time.denominator), time.numerator
-                yield frame, ratio
+                frames = _decode_progressive(container, stream)
+            limit = len(self._timestamps) if self._is_counted else None
+            for number, (frame, ratio) in enumerate(islice(frames, limit)):
+                if self._is_counted:
+                    time = self._timestamps[number]
+                    frame.time_base, frame.pts = Fraction(1, time.denominator), time.numerator
+                matrix = _read_display_matrix(frame) or matrix
+                yield frame, ratio, matrix
 
     def seek(self, container: InputContainer, time: Fraction) -> None:
         """Moves `container` to a seek point at least a second before `time`, given in seconds.
@@ -197,9 +207,12 @@ class VideoDecoder:
         Does nothing if `time` is within the first second, or if seeking is unreliable: in MPEG
         streams, and in files whose presentation timestamps are missing or wrong.
         """
-        # MPEG streams have no seek table, so seeking in them can miss frames.
-        if time > 1 and not _is_mpeg(container) and not self._is_counted:
+        if self._can_seek(container, time):
             container.seek(int((time - 1) * av.time_base))
+
+    def _can_seek(self, container: InputContainer, time: Fraction) -> bool:
+        # MPEG streams have no seek table, so seeking in them can miss frames.
+        return time > 1 and not _is_mpeg(container) and not self._is_counted
 
     def _scan(self, container: InputContainer, stream: VideoStream) -> tuple[list[Fraction], bool]:
         """Reads all packets to find the frame times. Sets `audio_span` and `interleave_delta`.
@@ -346,8 +359,7 @@ def probe_video(path: Path) -> VideoHeader:
 def is_audio_only(path: Path) -> bool:
     """Returns whether a file has audio, and no video stream other than cover art."""
     demuxers = f"{_ALLOWED_DEMUXERS},wav,w64,aiff,caf,flac,mp3,aac,ac3"
-    options = {"protocol_whitelist": "file", "format_whitelist": demuxers}
-    with suppress(av.FFmpegError, OSError), av.open(f"file:{path}", options=options) as container:
+    with suppress(av.FFmpegError, OSError), _open_file(path, demuxers) as container:
         covers = (video.disposition & Disposition.attached_pic for video in container.streams.video)
         return bool(container.streams.audio) and all(covers)
     return False
@@ -415,12 +427,14 @@ def _presentation_time(item: VideoFrame | Packet) -> Fraction:
     return (item.pts or 0) * (item.time_base or Fraction(0))
 
 
-def _apply_display_matrix(image: ImageArray, frame: VideoFrame) -> ImageArray:
-    """Rotates and mirrors an image as the frame's display matrix says, to the nearest 90°."""
+def _read_display_matrix(frame: VideoFrame) -> bytes | None:
     side_data: Any = frame.side_data.get("DISPLAYMATRIX")
-    if side_data is None:
-        return image
-    matrix = np.frombuffer(side_data, np.int32).reshape(3, 3)[:2, :2].astype(float)
+    return None if side_data is None else bytes(side_data)
+
+
+def _apply_display_matrix(image: ImageArray, data: bytes) -> ImageArray:
+    """Rotates and mirrors an image as a display matrix says, to the nearest 90°."""
+    matrix = np.frombuffer(data, np.int32).reshape(3, 3)[:2, :2].astype(float)
     upright: Any = image  # OpenCV is several times faster than a copy of NumPy's strided view
     if abs(matrix[0, 1]) > abs(matrix[0, 0]):  # (x, y) is shown at (x, y) @ matrix
         upright, matrix = cv2.transpose(upright), matrix[::-1]
@@ -442,6 +456,12 @@ def index_video(path: Path) -> VideoDecoder:
 def _cached_index(path: Path, *_version: float) -> VideoDecoder:
     """Creates a decoder. `_version` only extends the cache key, so that a changed file misses."""
     return VideoDecoder(path)
+
+
+def _decode_progressive(container: InputContainer, stream: VideoStream) -> Iterator[_DecodedFrame]:
+    """Decodes and deinterlaces frames from the container's position on."""
+    frames = _decode_valid_frames(container, stream)
+    return _apply_filters(frames, _DEINTERLACE, _DELETE_ICC_PROFILE)
 
 
 def _decode_valid_frames(container: InputContainer, stream: VideoStream) -> Iterator[_DecodedFrame]:
@@ -510,14 +530,27 @@ def _translate_errors(path: Path) -> Iterator[None]:
 @contextmanager
 def open_video(path: Path) -> Iterator[tuple[InputContainer, VideoStream]]:
     """Yields a file's container and main video stream. Raises MediaError if either is unusable."""
-    options = {"protocol_whitelist": "file", "format_whitelist": _ALLOWED_DEMUXERS}
-    with _translate_errors(path):  # without "file:", a colon in the name would start a protocol
-        container = av.open(f"file:{path}", options=options)
+    with _translate_errors(path):
+        try:
+            container = _open_file(path, _ALLOWED_DEMUXERS)
+        except av.FFmpegError:
+            with suppress(av.FFmpegError), _open_file(path, _BARE_DEMUXERS):
+                raise MediaError(
+                    f"{path} is a bare video stream without timestamps; wrap it, with its frame "
+                    "rate: ffmpeg -r 25 -i INPUT -c copy wrapped.mp4"
+                ) from None
+            raise
     with container:
         stream = container.streams.best("video")
         if not isinstance(stream, VideoStream) or not stream.codec_context:
             raise MediaError(f"{path}: no decodable video stream; choose another file")
         yield container, stream
+
+
+def _open_file(path: Path, demuxers: str) -> InputContainer:
+    """Opens a local file that has one of some formats, whose names are separated by commas."""
+    options = {"protocol_whitelist": "file", "format_whitelist": demuxers}
+    return av.open(f"file:{path}", options=options)  # a colon in the name would start a protocol
 
 
 def demux_packets(

@@ -32,6 +32,7 @@ from vidstyle.media.decoding.video_decoder import Packet, demux_packets, open_vi
 from vidstyle.media.images.files import flatten_alpha, stack_alpha
 from vidstyle.media.images.headers import READABLE_SUFFIXES
 from vidstyle.media.tracks.copying import mux_with_tracks
+from vidstyle.media.tracks.tags import complete_mov_languages
 from vidstyle.types import Frame, MediaInfo
 
 logger = logging.getLogger(__name__)
@@ -342,6 +343,9 @@ def join_video_chunks(
         else:
             for packet in packets:
                 container.mux(packet)
+        languages = [track.metadata.get("language") for track in container.streams]
+    if container_format(output) == "mov":
+        complete_mov_languages(file, languages)
 
 
 def _add_copied_stream(

@@ -85,9 +85,11 @@ def _read_tags(image: Any) -> tuple[int, int] | None:
     if image.format == "PNG":
         match = re.search(rb"\0\0\0\x04cICP(.)(.)", data, re.DOTALL)
         return (ord(match[1]), ord(match[2])) if match else None
-    with av.open(io.BytesIO(data), format="mov") as container:
-        codec = container.streams.video[0].codec_context
-        return codec.color_primaries, codec.color_trc
+    with suppress(av.FFmpegError), av.open(io.BytesIO(data), format="mov") as container:
+        for stream in container.streams.video:  # unlike the box, this has the bitstream's tags
+            return stream.codec_context.color_primaries, stream.codec_context.color_trc
+    match = re.search(rb"colrnclx\0(.)\0(.)", data, re.DOTALL)  # FFmpeg refuses several layers
+    return (ord(match[1]), ord(match[2])) if match else None
 
 
 @lru_cache(maxsize=4)

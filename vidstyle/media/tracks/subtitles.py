@@ -42,6 +42,14 @@ _ASS_RENDERING_LINES = re.compile(
     re.MULTILINE | re.VERBOSE,
 )
 """Pattern of the lines of an ASS header that affect rendering, unlike comments and file paths."""
+_ASS_TAGS = rb"(?<!\\)\{\\[^{}]*\}"
+"""Pattern of a block of ASS tags. A backslash before a brace makes it text."""
+_ASS_DRAWING = re.compile(rb"(\\p0*[1-9][^{}]*\}).*?(?=\{[^{}]*\\p0|\Z)", re.DOTALL)
+"""Pattern of the end of the tags that start a drawing, and of the drawing's commands."""
+_ASS_ESCAPES = {rb"\{{}": b"{", rb"\{": b"{", rb"\}": b"}", rb"\h": "\N{NBSP}".encode()}
+"""What ASS escapes, but FFmpeg's encoders of other formats do not restore."""
+_WEBVTT_ESCAPES = {b"&": b"&amp;", b"<": b"&lt;", b">": b"&gt;"}
+"""What WebVTT reads as markup, but FFmpeg's encoder does not escape."""
 _TICK_SECONDS = Fraction(1, 1000)
 """Time base of converted subtitles."""
 
@@ -98,7 +106,8 @@ def _read_cue(packet: Packet) -> tuple[Cue, str]:
     packet = _strip_comments(packet)
     try:
         texts = (event.ass.split(b",", 8)[-1] for event in decoder.decode(packet))
-        text = rb"\N".join(text for text in texts if not re.search(rb"\\p[1-9]", text))
+        texts = (_ASS_DRAWING.sub(rb"\1", text) for text in texts)
+        text = rb"\N".join(text for text in texts if re.sub(_ASS_TAGS, b"", text))
     except av.FFmpegError:  # not UTF-8, or damaged; a copy may still be legible
         return Cue(packet, None), _strip_markup(bytes(packet))
     words = _strip_markup(bytes(packet))  # has the fields that are not shown, such as a speaker
@@ -107,13 +116,14 @@ def _read_cue(packet: Packet) -> tuple[Cue, str]:
 
 def _strip_markup(text: bytes) -> str:
     """Decodes the text of a cue without its markup, which has coordinates of its own."""
-    return re.sub(rb"\{\\[^{}]*\}|\\[Nnh]", b" ", text).decode(errors="replace")
+    return re.sub(_ASS_TAGS + rb"|\\[Nnh]", b" ", text).decode(errors="replace")
 
 
 def _strip_comments(packet: Packet) -> Packet:
     """Copies a packet without the `{comments}` of ASS and the identifiers and notes of WebVTT."""
     is_ass = stream_of(packet).codec_context.name in _ASS_DECODERS
-    comments = rb"\{[^\\{}]*\}|(?<=\{)[^\\{}]+(?=\\[^{}]*\})"  # alone, or before tags
+    # A comment stands alone, or before tags.
+    comments = rb"(?<!\\)\{[^\\{}]*\}|(?<=\{)(?<!\\\{)[^\\{}]+(?=\\[^{}]*\})"
     copy = av.Packet(re.sub(comments, b"", bytes(packet)) if is_ass else bytes(packet))
     for name in "stream", "time_base", "pts", "dts", "duration", "is_keyframe":
         setattr(copy, name, getattr(packet, name))
@@ -165,11 +175,13 @@ def convert_cues(cues: Iterable[Cue], track: Any) -> Iterator[Packet]:
     MP4 shows one cue at a time, so cues that overlap are joined for the time that they share.
     """
     starting, times = defaultdict(list), set()
+    escapes = _ASS_ESCAPES | (_WEBVTT_ESCAPES if track.codec_context.name == "webvtt" else {})
+    pattern = re.compile(b"|".join([_ASS_TAGS, *map(re.escape, escapes)]))
     for packet, text in cues:
         start = round(decode_time(packet) / _TICK_SECONDS)
         end = start + round((packet.duration or 0) * packet.time_base / _TICK_SECONDS)
         if text:
-            starting[start].append((end, text))
+            starting[start].append((end, pattern.sub(lambda x: escapes.get(x[0], x[0]), text)))
             times |= {start, end}
     shown: list[tuple[int, bytes]] = []
     for start, stop in pairwise(sorted(times)):

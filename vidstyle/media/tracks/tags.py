@@ -1,8 +1,9 @@
 """Copying of tags, chapters, the timecode and the reel's name from a source video to the output."""
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from fractions import Fraction
+from pathlib import Path
 from typing import Any
 
 from av.container import InputContainer, OutputContainer
@@ -19,6 +20,25 @@ _MP4_FORMATS = "mp4", "mov"
 """FFmpeg's names of the container formats that store a timecode in a track of its own."""
 _MAX_TIMECODE_TRACK_FPS = 255
 """Highest frame rate that the timecode track of MP4 and MOV can store, in frames per second."""
+_MEDIA_HEADER = re.compile(rb"\0\0\0(?:\x20mdhd\0{4}.{16}|\x2cmdhd\x01\0{3}.{28})(..)", re.DOTALL)
+"""Pattern of a track's `mdhd` box in a MOV, of either version, up to the code of its language."""
+_UNSPECIFIED_LANGUAGE = b"\x7f\xff"
+
+
+def complete_mov_languages(file: Path, languages: Sequence[str | None]) -> None:
+    """Writes the ISO 639 codes into a finished MOV's tracks that FFmpeg has left without language.
+
+    FFmpeg writes only the languages that the classic Mac OS has numbered, in one spelling each.
+    """
+    with file.open("r+b") as movie:
+        movie.seek(start := int.from_bytes(movie.read(4)))  # the index follows the first box
+        index = movie.read(int.from_bytes(movie.read(4)))
+        for language, header in zip(languages, _MEDIA_HEADER.finditer(index), strict=False):
+            code = re.fullmatch("(?!und)[a-z]{3}", language or "")
+            if code and header[1] == _UNSPECIFIED_LANGUAGE:
+                first, second, third = (ord(letter) % 32 for letter in code[0])
+                movie.seek(start + 4 + header.start(1))
+                movie.write((first << 10 | second << 5 | third).to_bytes(2))
 
 
 def lost_metadata(source: InputContainer, container: str | None, info: MediaInfo) -> Iterator[str]:
