@@ -39,8 +39,8 @@ def measure_ink(frame, skin=NO_SKIN, style=STYLE, **settings):
     contents, people = [], People(0 * skin, skin, 0 * skin)
     for outlines in False, True:
         engine = Engine([style], Settings.load(outlines=outlines, **settings))
-        stylizer = engine._create_stylizer(to_float(GROUND))
-        contents.append(stylizer.build_content(to_tensor(frame), StyleBlend((1,)), people))
+        build = engine._create_stylizer(to_float(GROUND)).for_frames().build_content
+        contents.append(build(to_tensor(frame), StyleBlend((1,)), people))
     return (contents[0] - contents[1])[0].mean(dim=0).numpy()
 
 

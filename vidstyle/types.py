@@ -189,6 +189,8 @@ class Shot:
     """`Frame.index` of the shot's first frame."""
     frames: Iterator[Frame]
     """The shot's frames, which are read lazily and can be iterated only once."""
+    reason: str = ""
+    """Why a cut precedes the shot, as a clause for the log."""
 
 
 type ObjectSelector = Callable[[Frame], BoolMask]

@@ -223,7 +223,7 @@ def test_shots_and_stage_times_are_logged(
     with caplog.at_level(logging.INFO, "vidstyle"):
         stylize(video, style, tmp_path / "out", **fast_keywords(mask=masks, mask_track=True))
     assert "video.mkv: shot 1 starts at frame 0" in caplog.messages
-    assert f"video.mkv: shot 2 starts at frame {FRAMES}" in caplog.messages
+    assert f"video.mkv: shot 2 starts at frame {FRAMES}, since " in caplog.text
     stages = {message.partition(":")[0].removeprefix("time for ") for message in caplog.messages}
     assert stages >= {"decoding", "mask tracking", "saving", "encoding"}
 

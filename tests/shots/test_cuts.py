@@ -1,6 +1,7 @@
 """Tests of shot boundary detection."""
 
 from collections.abc import Iterator
+from dataclasses import replace
 from fractions import Fraction
 from pathlib import Path
 
@@ -102,19 +103,28 @@ def test_shot_ends_where_a_letterbox_comes_or_goes() -> None:
 
 
 def test_motion_is_not_a_cut() -> None:
-    """Includes fast action, in which consecutive frames are uncorrelated, but have one palette."""
+    """Includes fast action, in which consecutive frames are uncorrelated."""
     for times in (1, 2, 5):
         assert cuts(repeat_frames(PAN[:12], times)) == []
         assert cuts(repeat_frames(FAST, times)) == []
     random = np.random.default_rng(0)
-    street = np.tile(procedural_image(72, 128), (5, 5, 1)) // 2
-    street += cv2.GaussianBlur(random.integers(0, 128, street.shape, np.uint8), (0, 0), 1)
+    street = procedural_image(360, 640)
     action = []
     for _ in range(50):
         top, left = random.integers(0, (288, 512))
         action.append(cv2.blur(street[top : top + 72, left : left + 128], (5, 1)))
     assert cuts(action) == []
     assert cuts(PAN[:6] + action + PAN[:6]) == [6, 56]
+
+
+def make_static(count: int, low: int, high: int) -> list[np.ndarray]:
+    """Returns sharp frames that share nothing but their palette, like spray or a blizzard."""
+    return [*np.random.default_rng(low).integers(low, high, (count, *SIZE, 3), np.uint8)]
+
+
+def test_cut_in_fast_action_is_found_by_its_colours() -> None:
+    assert cuts(make_static(12, 0, 128)) == []
+    assert cuts(make_static(6, 60, 124) + make_static(6, 70, 134)) == [6]
 
 
 def test_single_outlier_frame_is_not_a_cut() -> None:
@@ -170,7 +180,7 @@ def test_shots_partition_the_frames_and_are_read_lazily() -> None:
     shots = [[frame.index for frame in shot.frames] for shot in split_shots(to_frames(video))]
     assert shots == [[0, 1, 2, 3, 4, 5], [6, 7, 8, 9, 10], [11, 12, 13, 14]]
     assert cuts([]) == cuts(PAN[:1]) == []
-    assert all(cuts([FAST[0], image]) in ([], [1]) for image in FAST + OTHER)
+    assert (cuts(FAST[:2]), cuts([FAST[0], OTHER[0]])) == ([], [1])
     unread = to_frames(PAN)
     shot = next(split_shots(unread))
     next(shot.frames)
@@ -254,6 +264,51 @@ def test_drawn_figure_that_jumps_is_not_a_cut(ground: int) -> None:
         return cv2.line(image, (x - 50, arm_y), (x + 50, 160 - arm_y), (90, 90, 90), 4)
 
     assert cuts([draw(60 + t, 60) for t in range(5)] + [draw(190 + t, 110) for t in range(5)]) == []
+
+
+def add_title(images: list[np.ndarray]) -> list[np.ndarray]:
+    return [cv2.putText(x.copy(), "LONG DAY", (50, 80), 0, 0.9, (250, 240, 90), 2) for x in images]
+
+
+@pytest.mark.parametrize("ground", [0, 200])
+def test_footage_behind_the_title_of_a_card_is_a_shot(footage, ground: int) -> None:
+    card, shot = [np.full_like(footage[0][0], ground)] * 10, footage[0]
+    assert cuts(add_title(card + shot)) == cuts(add_title(shot + card)) == [10]
+    assert cuts(add_title(shot[:5] + card[:2] + shot[5:])) == [], "a flash"
+    assert cuts(add_title(card + dissolve(card, shot, np.linspace(0.2, 2, 10).clip(0, 1)))) == []
+
+
+def test_new_framing_before_a_resting_wall_is_a_cut() -> None:
+    wall = cv2.GaussianBlur(procedural_image(144, 256), (0, 0), 12)
+
+    def film(side: int, left: int) -> list[np.ndarray]:
+        person = cv2.resize(read_image(MEDIA / "face.jpg"), (side, side))
+        mask = cv2.circle(np.zeros((side, side), np.uint8), (side // 2,) * 2, side // 2, 1, -1)
+        images = [wall.copy() for _ in range(6)]
+        for step, image in enumerate(images):
+            cv2.copyTo(person, mask, image[-side:, left + step : left + step + side])
+        return images
+
+    assert cuts(film(80, 20) + film(100, 130)) == [6]
+
+
+def test_each_cut_names_its_reason() -> None:
+    frames = [*to_frames(PAN[:6] + OTHER[:6])]
+    frames[9:] = (replace(frame, section=1) for frame in frames[9:])
+    first, second, third = (shot.reason for shot in split_shots(frames))
+    assert (first, second[2:]) == ("", "% of the detail has no match")
+    assert "named" in third
+
+
+@pytest.mark.parametrize(("subtitle_frames", "bottom_px"), [(10, 28), (6, 32)])
+def test_unequal_bars_are_found_under_a_subtitle_or_after_it(footage, subtitle_frames, bottom_px):
+    """Until the subtitle leaves, the thin bars at the sides may be all that is found."""
+    video = [np.pad(x[24:-bottom_px], ((24, bottom_px), (4, 4), (0, 0))) for x in footage[0]]
+    for image in video[:subtitle_frames]:
+        image[144 - bottom_px : 130, 16:-16:3] = 255
+    rows, _ = scan_shot(next(split_shots(to_frames(video))).frames, Settings()).active_area
+    assert cuts(video) == []
+    assert rows.start == 24
 
 
 @pytest.mark.parametrize("gap_px", [0, 2])

@@ -3,8 +3,10 @@
 import re
 import shlex
 import shutil
+import time
 import tomllib
 from pathlib import Path
+from unittest.mock import Mock
 
 import cv2
 import numpy as np
@@ -23,6 +25,7 @@ from tests.studio.helpers import (
     wait_for_command,
     wait_until,
 )
+from tests.tracking.helpers import draw, replace_models, write_video
 from vidstyle.cli.arguments import parse, settings_of
 from vidstyle.errors import UsageError
 from vidstyle.pipeline.workspace.frame_store import FrameStore
@@ -137,8 +140,8 @@ def test_saved_file_gives_the_same_job_to_the_command_and_the_page(film, tmp_pat
     assert command.endswith("--config film.looks.toml")
     arguments = parse(shlex.split(command.replace("\\", "/"))[1:])
     assert settings_of(arguments).list_looks(job.styles) == job.list_looks()
-    load(film, tmp_path, "style_scale = 1")
-    assert not film.parameters.looks
+    load(film, tmp_path, "style_scale = 1\n[[shots]]\nat = '5f'\nstrength = 0.5")
+    assert [*film.parameters.looks.values()] == [{"strength": 0.5}]
     film.load_looks(str(file))
     assert film.parameters.job == job
 
@@ -169,6 +172,73 @@ def test_missing_style_goes_to_its_shot_when_it_is_added(film, tmp_path):
     assert film.parameters.styles == styles
     first, last = tomllib.loads(film.save_looks().read_text())["shots"]
     assert (first["style"], Path(last["style"][0]).name) == (["mine!.png"], "auvers.jpg")
+
+
+def upload_style(studio, path, number):
+    path.parent.mkdir(exist_ok=True)
+    cv2.imwrite(str(path), moving(number))
+    studio.upload_names[path] = path.name
+    studio.add_styles([str(path)])
+    return str(path)
+
+
+def list_styles(studio):
+    return [studio.parameters.looks.get(x, {}).get("styles") for x in studio.parameters.shots]
+
+
+def test_missing_style_is_saved_and_awaited_and_any_upload_takes_its_place(film, tmp_path):
+    load(film, tmp_path, "[[shots]]\nat = '5f'\nstyle = 'art/gone.png'")
+    for text in "strength = 0.5", "shots = []":
+        assert "need gone.png" in load(film, tmp_path, text)
+    (entry,) = tomllib.loads(film.save_looks().read_text())["shots"]
+    assert [*map(Path, entry["style"])] == [Path("art/gone.png")]
+    film.start()
+    assert not film.is_running
+    assert not properties_of(film, "start")["interactive"]
+    styles, other = film.parameters.styles, upload_style(film, tmp_path / "other.png", 1)
+    assert (film.parameters.styles, list_styles(film)) == (styles, [None, [other], None])
+    assert properties_of(film, "start")["interactive"]
+    load(film, tmp_path, "strength = 1")
+    assert list_styles(film) == [None, [other], None]
+
+
+@pytest.mark.parametrize("order", [(1, 2), (2, 1)])
+def test_two_uploads_of_one_name_are_told_apart(film, tmp_path, order):
+    for number in order:
+        film.choose_shot(number)
+        upload_style(film, tmp_path / str(number) / "style.png", number)
+    expected, file = list_styles(film), film.save_looks()
+    film.load_looks(str(file))
+    assert list_styles(film) == expected
+    film.available_styles, film.upload_names = film.available_styles[:-2], {}  # as after a restart
+    film.load_looks(str(file))
+    for number in 1, 2:
+        assert film.missing_styles
+        upload_style(film, tmp_path / str(number) / "style.png", number)
+    assert list_styles(film) == expected
+
+
+def test_film_with_a_selection_and_looks_for_shots_is_finished(film, tmp_path, monkeypatch):
+    replace_models(monkeypatch)
+    images = [draw("ann", scene=scene) for scene in range(3) for _ in range(3)]
+    film.open(str(write_video(tmp_path / "people.mkv", images, fps=8)))
+    settle(film)
+
+    def stylize():
+        assert run_job(film) == ""
+        return np.array(read_frames(film.result), int)
+
+    film.update(select_people=True)
+    plain = stylize()
+    for number, styles in (1, []), (3, film.available_styles[1:2]):
+        film.choose_shot(number)
+        film.update(styles=styles)
+    result = stylize()
+    filmed, same, other = np.abs(result - images)[1::3].mean(axis=3)
+    assert 2 * filmed.mean() < min(same.mean(), other.mean())
+    assert other[26:30, 10:14].mean() < other.mean()  # the person
+    changes = np.abs(result - plain)[1::3].mean(axis=(1, 2, 3))
+    assert changes[2] > 3 * changes[1]
 
 
 @pytest.mark.parametrize(
@@ -234,6 +304,72 @@ def test_looks_are_set_saved_and_loaded_in_chromium(browser_tab, tmp_path):
     tab.wait_for_selector("[aria-label='Shot 3, own look']")
     tab.click("#start")
     tab.wait_for_selector("[aria-label='Shot 3, own look, finished']")
+
+
+@pytest.fixture
+def film_tab(browser_tab, tmp_path, monkeypatch, no_previews):
+    """A tab with a film of three shots, of which the first is chosen, and its studio."""
+    monkeypatch.setattr(Survey, "_render_thumbnails", lambda _: None)
+    tab, _ = browser_tab
+    open_video(tab, make_film(tmp_path / "film.mp4", 3))
+    tab.click("[aria-label='Shot 1']")
+    tab.wait_for_selector("#shot-tools")
+    return browser_tab
+
+
+def test_late_value_of_a_slider_stays_with_its_shot(film_tab, monkeypatch):
+    tab, studio = film_tab
+    update = studio.update
+    monkeypatch.setattr(studio, "update", lambda **fields: time.sleep(0.4) or update(**fields))
+    for _ in range(3):
+        tab.press("#weight [type=range]", "ArrowRight")
+    tab.click("[aria-label='Shot 2']")
+    tab.wait_for_selector("[aria-label^='Shot 2'][aria-pressed=true]")
+    tab.click("[aria-label='Whole film']")
+    tab.wait_for_selector("[aria-label='Whole film'][aria-pressed=true]")
+    assert studio.parameters.looks == {studio.parameters.shots[0]: {"weight": pytest.approx(1.3)}}
+
+
+def test_dragged_slider_sends_few_values_and_its_last(film_tab, monkeypatch):
+    tab, studio = film_tab
+    monkeypatch.setattr(studio, "update", update := Mock(wraps=studio.update))
+    tab.locator("#weight [type=range]").scroll_into_view_if_needed()
+    box = tab.locator("#weight [type=range]").bounding_box()
+    tab.mouse.move(box["x"] + 20, y := box["y"] + box["height"] / 2)
+    tab.mouse.down()
+    tab.mouse.move(box["x"] + box["width"] + 5, y, steps=60)
+    tab.mouse.up()
+    wait_until(lambda: studio.parameters.displayed.weight == 10, 30)
+    assert update.call_count < 40
+
+
+def test_shots_own_style_survives_a_click_and_scrolls_into_view_on_a_phone(film_tab):
+    expect = pytest.importorskip("playwright.sync_api").expect
+    tab, studio = film_tab
+    tab.set_viewport_size({"width": 390, "height": 900})
+    first, last = (tab.locator(f"#styles label:{end}-of-type") for end in ("first", "last"))
+    last.click()
+    tab.wait_for_selector("[aria-label='Shot 1, own look']")
+    last.click()
+    for number, label in (2, first), (1, last):
+        tab.click(f"[aria-label^='Shot {number}']")
+        tab.wait_for_selector(f"[aria-label^='Shot {number}'][aria-pressed=true]")
+        expect(label).to_contain_class("selected")
+        expect(label).to_be_in_viewport(ratio=0.9)
+    assert list_styles(studio) == [studio.available_styles[-1:], None, None]
+
+
+def test_chosen_shot_is_shown_while_selecting_and_tab_closes_the_lists(film_tab):
+    expect = pytest.importorskip("playwright.sync_api").expect
+    tab, _ = film_tab
+    tab.focus("#preset input")
+    for name in "preset", "size":
+        expect(tab.locator(f"#{name} [role=listbox]")).to_be_visible()
+        tab.keyboard.press("Tab")
+        expect(tab.locator(f"#{name} [role=listbox]")).to_be_hidden()
+    tab.click("#select")
+    tab.wait_for_selector("#brush img")
+    expect(tab.locator("#shots p")).to_contain_text("only shot 1 of 3")
 
 
 @pytest.mark.usefixtures("no_previews")

@@ -11,7 +11,8 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from vidstyle.ops.dispatch import map_pixels, primitive, uses_cpu_kernels, view_array, view_tensor
+from vidstyle.ops import dispatch
+from vidstyle.ops.dispatch import map_pixels, primitive, view_array, view_tensor
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.types import AnyArray, Mask
 
@@ -47,7 +48,7 @@ def widen(pixels: Tensor) -> Tensor:
 
     A GPU has no arithmetic in 8 bits, and would spend most of its time on converting.
     """
-    return pixels if uses_cpu_kernels(pixels) else pixels.float()
+    return pixels if dispatch.uses_cpu_kernels(pixels) else pixels.float()
 
 
 @primitive

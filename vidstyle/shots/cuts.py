@@ -2,7 +2,8 @@
 
 There is a cut between two frames if much of their detail finds no match, and the change stands out
 from the changes before and after. The second condition rejects fast action, though not the abrupt
-start and end of such action. Unrelated photos need not stand out.
+start and end of such action. Unrelated pictures need not stand out, unless they have one palette or
+one motion blur. Footage that appears at once behind a title card starts a shot too.
 
 A shot also ends where a stable letterbox comes or goes. No other module searches for letterboxes.
 
@@ -15,8 +16,9 @@ Known limits:
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from fractions import Fraction
-from itertools import chain, groupby, islice
+from itertools import chain, groupby, islice, starmap
 from statistics import fmean
+from typing import NamedTuple
 
 import numpy as np
 
@@ -28,6 +30,7 @@ from vidstyle.shots.letterbox import (
     does_letterbox_move,
     fills_letterbox,
     find_active_area,
+    join_areas,
     measure_lines,
 )
 from vidstyle.shots.likeness import (
@@ -39,6 +42,7 @@ from vidstyle.shots.likeness import (
     measure_color_change,
     measure_palette_change,
     measure_unmatched,
+    share_motion_blur,
 )
 from vidstyle.types import Frame, Shot
 
@@ -52,23 +56,21 @@ _UNRELATED_UNMATCHED = 0.955
 """Unmatched fraction above which two frames share nothing, so that their colours decide."""
 _MIN_COLOR_RATIO = 1.45
 """Factor by which a cut in fast action changes the colours more than the neighbouring pairs do."""
-_MIN_REFRAMED_CHANGE, _MIN_REFRAMED_RATIO, _MAX_REFRAMED_SHARE = 12, 6, 0.5
-"""The flow can follow a cut to a closer view. Such a cut changes the colours by this many 8-bit
-grey levels, and by this multiple of the neighbouring pairs. Unlike in a change of the light, at
-most this share of that is a change of the palette."""
+_MIN_PHOTO_UNMATCHED = 0.92
+"""Smallest unmatched fraction among all neighbours in a series of unrelated photos."""
+_MIN_SUDDEN_CHANGE, _MIN_SUDDEN_RATIO = 12, 6
+"""A sudden change is at least this many 8-bit grey levels, and this multiple of the changes beside
+it. Such a change can be a cut although the detail matches."""
+_MAX_REFRAMED_SHARE = 0.5
+"""Largest share of the palette in the change of the colours at a cut to a closer view, unlike in a
+change of the light."""
 _MIN_LASTING_FRACTION = 0.8
 """Fraction of a change that must remain if a frame beside it is skipped, unlike in a flash."""
-_MIN_PHOTO_UNMATCHED, _MIN_PHOTO_PALETTE_RATIO = 0.92, 0.35
-"""Smallest unmatched fraction among unrelated photos, and smallest change of their palette relative
-to the standard deviation of their colours."""
 _MIN_BLEND_SHARE, _MIN_BLEND_DIRECTNESS = 0.2, 0.95
 """A frame is a blend of its neighbours if it takes this share of their difference to each, and the
 difference is this fraction of the two steps together."""
 _MIN_BLEND_UNMATCHED = 0.1
 """Smallest unmatched fraction before a blended frame, up to which no later frame is read."""
-_MAX_FADE_STEP = 16
-"""Largest mean absolute difference, in 8-bit grey levels, between a blank frame and the next frame
-of a fade."""
 _MIN_DIM_SHOT_STD, _MIN_DIM_CUT_RATIO = 0.25, 3
 """Contrast, in 8-bit grey levels, from which a nearly black frame can begin a shot, and the factor
 by which the contrast must then have dropped at once."""
@@ -81,6 +83,11 @@ _REACH_GROUPS = 3
 MAX_DUPLICATES = 7
 """Most consecutive repetitions of a frame that animation or a conversion of the frame rate
 explains."""
+
+
+class _Cut(NamedTuple):
+    number: int
+    reason: str
 
 
 @dataclass(slots=True)
@@ -96,9 +103,8 @@ class _FrameGroup:
     """The time from the first frame to the last."""
     last: Thumbnail | None = None
     """Thumbnail of the last frame, if there are several."""
-    is_opening_card: bool = False
-    """Whether the video has shown nothing but one flat colour so far."""
-    follows_cut: bool = False
+    cut_reason: str = ""
+    """Why a cut precedes the group. Empty without a cut."""
     unmatched: dict[int, float] = field(default_factory=dict)
     """The distance of an earlier group → the result of `measure_unmatched`, once it is needed."""
 
@@ -141,16 +147,19 @@ def split_shots(frames: Iterable[Frame], runs_ahead: bool = False) -> Iterator[S
     """
     singles = (parallel_map if runs_ahead else map)(_measure_frame, frames)
     groups = _mark_cuts(_group_duplicates(singles))
-    shots = groupby(_assign_shot_indices(groups), key=lambda pair: (pair[0], pair[1].section))
-    for index, (_, members) in enumerate(shots):
+    shots = groupby(_assign_cuts(groups), key=lambda pair: (pair[0], pair[1].section))
+    previous = _Cut(0, "")
+    for index, ((cut, _), members) in enumerate(shots):
         shot = (frame for _, frame in members)
         first = next(shot)
-        yield Shot(index, first.index, chain([first], shot))
+        reason = cut.reason if cut != previous else "this cut is named or stored"
+        yield Shot(index, first.index, chain([first], shot), reason if index else "")
+        previous = cut
 
 
-def _assign_shot_indices(groups: Iterator[_FrameGroup]) -> Iterator[tuple[int, Frame]]:
-    """Yields every frame, with its letterbox, and the number of cuts detected before it."""
-    shot_index = 0
+def _assign_cuts(groups: Iterator[_FrameGroup]) -> Iterator[tuple[_Cut, Frame]]:
+    """Yields every frame, with its letterbox, and the last cut that was detected before it."""
+    cut = _Cut(0, "")
     previous = None
     area = None  # the region inside the shot's letterbox, if the shot has one
     has_moving_letterbox = False
@@ -169,76 +178,98 @@ def _assign_shot_indices(groups: Iterator[_FrameGroup]) -> Iterator[tuple[int, F
         ahead = ahead or [*islice(groups, 1)]
         following = ahead[0] if ahead else None
         pair = group.lines, (following or group).lines  # a single frame may be a flash
-        is_cut = group.follows_cut
-        if is_cut or (area and all(fills_letterbox(lines, area) for lines in pair)):
-            is_cut, area, has_moving_letterbox = True, None, False
+        reason = group.cut_reason
+        if reason or (area and all(fills_letterbox(lines, area) for lines in pair)):
+            reason, area, has_moving_letterbox = reason or "the letterbox goes", None, False
         own_area = None if has_moving_letterbox else find_active_area(group.lines)
         if own_area and own_area != area and not fills_letterbox(pair[1], own_area):
             letterbox_comes = previous is not None and fills_letterbox(previous.lines, own_area)
-            if letterbox_comes or area is None:
+            # A subtitle or a dark scene can hide the bars of one axis at first.
+            both = own_area if area is None or letterbox_comes else join_areas(area, own_area)
+            if both != area:
                 has_moving_letterbox = does_letterbox_move(read_window(group))
                 if not has_moving_letterbox:
-                    is_cut, area = is_cut or letterbox_comes, own_area
+                    reason, area = reason or letterbox_comes * "a letterbox comes", both
         previous = group
-        if is_cut and group.frames[0].detect_cuts:
-            shot_index += 1
+        if reason and group.frames[0].detect_cuts:
+            cut = _Cut(cut.number + 1, reason)
         for frame in group.frames:
-            yield shot_index, replace(frame, active_area=area) if area else frame
+            yield cut, replace(frame, active_area=area) if area else frame
 
 
 def _mark_cuts(groups: Iterator[_FrameGroup]) -> Iterator[_FrameGroup]:
-    """Sets `follows_cut` of each group."""
+    """Sets `cut_reason` of each group."""
     window = _Window(groups)
     while window.has(0):
-        if window.has(-1) and not (window[-1].follows_cut and _is_blend(window, -1)):
-            window[0].follows_cut = _is_cut(window, 0) or (
-                _is_blend(window, 0) and _is_cut(window, 1)
+        if window.has(-1) and not (window[-1].cut_reason and _is_blend(window, -1)):
+            window[0].cut_reason = _explain_cut(window, 0) or (
+                _explain_cut(window, 1) if _is_blend(window, 0) else ""
             )
         yield window[0]
         window.advance()
 
 
-def _is_cut(window: _Window, later: int) -> bool:
-    """Returns whether a cut lies between the groups at the positions -1 and `later`."""
+def _explain_cut(window: _Window, later: int) -> str:
+    """Returns why a cut lies between the groups at the positions -1 and `later`, or "" if none."""
 
     def measure(*pairs: tuple[int, int]) -> list[float]:
         return [_measure_pair(window, *pair) for pair in pairs if window.has(*pair)]
 
     before, after = window[-1].thumbnail, window[later].thumbnail
-    if window[-1].is_opening_card:  # it ends with a cut, unless it fades
-        is_fading = np.abs(after.grey - before.grey).mean() < _MAX_FADE_STEP
-        return not (is_fading or is_black(before.grey.astype(np.uint8)))
     change = _measure_colors(window, -1, later)
     if change < _MIN_COLOR_CHANGE:
-        return False
+        return ""
+    if change > _MIN_SUDDEN_CHANGE and _does_card_switch(window, later):
+        return "a card comes or goes"
     (unmatched,) = measure((-1, later))
     palette_change = measure_palette_change(before, after)
-    may_be_reframed = (
-        change > _MIN_REFRAMED_CHANGE and palette_change < _MAX_REFRAMED_SHARE * change
-    )
+    may_be_reframed = change > _MIN_SUDDEN_CHANGE and palette_change < _MAX_REFRAMED_SHARE * change
     if not (unmatched > _MIN_UNMATCHED or may_be_reframed) or keeps_background(before, after):
-        return False
+        return ""
     pairs = [pair for pair in ((-2, -1), (later, later + 1)) if window.has(*pair)]
     usual = max((_measure_colors(window, *pair) for pair in pairs), default=0)
     has_context = window.has(later + 1) and (window.has(-2) or window[-1].last is not None)
-    if may_be_reframed and has_context and change > _MIN_REFRAMED_RATIO * usual:
-        return True
-    if unmatched < _MIN_UNMATCHED:
-        return False
+    if may_be_reframed and has_context and change > _MIN_SUDDEN_RATIO * usual:
+        return "the framing changes at once"
     is_unrelated = unmatched > _UNRELATED_UNMATCHED
     across = measure((-2, later), (-1, later + 1))
     if not is_unrelated:  # two related frames are a flash, and two unrelated ones a short shot
         across += measure((-3, later), (-1, later + 2))
-    if min(across, default=1) < _MIN_LASTING_FRACTION * unmatched:
-        return False
+    if unmatched < _MIN_UNMATCHED or min(across, default=1) < _MIN_LASTING_FRACTION * unmatched:
+        return ""
     around = [_measure_beside(window, pair, pair[1] if pair[1] < 0 else pair[0]) for pair in pairs]
     if unmatched - fmean([*around, _UNKNOWN_UNMATCHED, _UNKNOWN_UNMATCHED][:2]) > _MIN_RISE:
-        return True
+        return f"{unmatched:.0%} of the detail has no match"
+    if share_motion_blur(before, after):
+        return ""
+    beside = ([window[position].thumbnail for position in pair] for pair in pairs)
+    if is_unrelated and any(starmap(share_motion_blur, beside)):
+        return "a blurred pan begins or ends at once"
     if is_unrelated and change > _MIN_COLOR_RATIO * usual:
-        return True
-    limit = _MIN_PHOTO_PALETTE_RATIO * fmean([before.colors.std(), after.colors.std()])
+        return "the colours jump within fast action"
     are_photos = min([unmatched, *across, *around]) > _MIN_PHOTO_UNMATCHED
-    return are_photos and not later and palette_change > limit
+    is_new_photo = are_photos and not later and palette_change > _MIN_SUDDEN_CHANGE
+    return "the pictures are unrelated" if is_new_photo else ""
+
+
+def _does_card_switch(window: _Window, later: int) -> bool:
+    """Returns whether footage replaces a card, or a card the footage, unlike in a fade or a flash.
+
+    The card's title may stay. A black frame is no card, since it belongs to the shot beside it.
+    """
+
+    def measure(*pairs: tuple[int, int]) -> list[float]:
+        shown = ([window[x].thumbnail for x in pair] for pair in pairs if window.has(*pair))
+        return [measure_palette_change(*pair) for pair in shown]
+
+    before, after = window[-1].thumbnail, window[later].thumbnail
+    card, beside = (before, (later, later + 1)) if before.is_card else (after, (-2, -1))
+    if before.is_card == after.is_card or is_black(card.grey.astype(np.uint8)):
+        return False
+    change = measure_palette_change(before, after)
+    across = measure((-2, later), (-1, later + 1), (-3, later), (-1, later + 2))
+    is_lasting = min(across, default=change) > _MIN_LASTING_FRACTION * change
+    return is_lasting and change > _MIN_SUDDEN_RATIO * max(measure(beside), default=0)
 
 
 def _is_blend(window: _Window, position: int) -> bool:
@@ -290,7 +321,6 @@ def _group_duplicates(singles: Iterator[_FrameGroup]) -> Iterator[_FrameGroup]:
     if group is None:
         return
     contrast = group.thumbnail.contrast
-    group.is_opening_card = contrast < MAX_BLANK_STD
     for single in singles:
         earlier, contrast = contrast, single.thumbnail.contrast
         is_dim = contrast > _MIN_DIM_SHOT_STD and is_black(single.thumbnail.grey.astype(np.uint8))
@@ -303,7 +333,5 @@ def _group_duplicates(singles: Iterator[_FrameGroup]) -> Iterator[_FrameGroup]:
             group.seconds = abs(group.frames[-1].time - group.frames[0].time)
             continue
         yield group
-        group = replace(
-            single, thumbnail=thumbnail, is_opening_card=group.is_opening_card and is_blank
-        )
+        group = replace(single, thumbnail=thumbnail)
     yield group

@@ -47,6 +47,8 @@ _MIN_ACTIVE_PX = 16
 _BLEED_PX = 2
 """Number of rows or columns at the inner edge of a letterbox bar into which compression can bleed
 the image."""
+_MAX_BAR_DIFFERENCE_PX = 6
+"""Most rows or columns by which the two bars of a letterbox with subtitles differ."""
 
 type LineGreyLevels = tuple[ImageUint8, ImageUint8]
 """The median, upper quartile and highest grey level of each row, (3, H), and of each column,
@@ -77,6 +79,12 @@ def find_active_area(lines: LineGreyLevels) -> Region | None:
     """Returns the rows and columns inside a frame's letterbox, or None without a letterbox."""
     rows, columns = map(_find_active_lines, lines)
     return (rows, columns) if rows.start or columns.start else None
+
+
+def join_areas(known: Region, found: Region) -> Region:
+    """Returns a known active area, with the bars of another on each axis that had none."""
+    rows, columns = (old if old.start else new for old, new in zip(known, found, strict=True))
+    return rows, columns
 
 
 def does_letterbox_move(frames: Iterable[LineGreyLevels]) -> bool:
@@ -123,8 +131,8 @@ def _find_active_lines(grey_levels: ImageUint8) -> slice:
         ringing = _MAX_RINGING_FRACTION * medians[thickness : thickness + _BLEED_PX + 1].max()
         grey_level = darker_peaks[:inside].max()
         # A round object on black has no straight edge, which shows in the quartile. So does a long
-        # subtitle, but that leaves a gap, or the other bar has an edge in the same place.
-        if darker_medians[thickness + _BLEED_PX] <= MAX_BLACK_LEVEL:
+        # subtitle, but that leaves a gap, or the other bar has an edge in nearly that place.
+        if darker_medians[thickness + _MAX_BAR_DIFFERENCE_PX] <= MAX_BLACK_LEVEL:
             grey_level = max(grey_level, quartiles[inside - 1 : thickness].min())
         is_flat = np.ptp(medians[:inside]) <= _MAX_LETTERBOX_RANGE_GREY_LEVELS + ringing
         is_crisp = is_flat and steps[thickness] >= _MIN_EDGE_GREY_LEVELS

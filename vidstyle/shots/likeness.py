@@ -35,11 +35,13 @@ _PRIOR_AREA_PX = 100
 """Matching area that is added to every frame's textured area, so that a few specks are no cut."""
 _MAX_UNCHANGED_FRACTION = 0.9
 """Fraction of unchanged pixels above which the background is still there, as on a black stage."""
-_MAX_FIGURE_FILL = 0.7
-"""Fraction of its bounding box that the change fills at most, if a figure has jumped."""
 _MAX_FIGURE_RECOLORING = 0.12
-"""Largest product of the changed fraction of the frame and of the palette's share in the change of
-the colours, if a figure has jumped. A figure is small, or takes its colours along."""
+"""Largest share of the palette in the change of the colours, if a figure has only jumped."""
+_MIN_CARD_FLATNESS = 0.75
+"""Smallest fraction of a card, such as a title on black, that has one grey level. The bars beside
+an upright video take 0.68."""
+_MIN_COMMON_SMEAR = 0.25
+"""Smallest product of two frames' `smear` if both have the motion blur of one fast pan."""
 _LUMA_AND_CHROMA = np.array([[0.3, 0.7, -0.3], [0.59, -0.59, -0.59], [0.11, -0.11, 0.89]])
 """Matrix from RGB to Y, R − Y and B − Y."""
 
@@ -56,6 +58,18 @@ class Thumbnail(NamedTuple):
     """The luma and the two chromas of all cells, (N, 3), each sorted by itself."""
     contrast: float
     """The standard deviation of `grey`, without noise."""
+
+    @property
+    def is_card(self) -> bool:
+        """Whether most of the frame has one grey level, as under a title or a drawn figure."""
+        is_flat = np.abs(self.grey - np.median(self.grey)) <= 2 * MAX_NOISE_GREY_LEVELS
+        return bool(is_flat.mean() > _MIN_CARD_FLATNESS)
+
+    @property
+    def smear(self) -> complex:
+        """How much of the detail runs one way, from 0 to 1, with twice that way's angle."""
+        gradients = np.diff(self.detail, axis=1)[1:] + 1j * np.diff(self.detail, axis=0)[:, 1:]
+        return complex((gradients**2).sum() / ((np.abs(gradients) ** 2).sum() + 1e-3))
 
 
 def count_cell_rows(size: Size) -> int:
@@ -131,15 +145,16 @@ def measure_palette_change(first: Thumbnail, second: Thumbnail) -> float:
 
 
 def keeps_background(first: Thumbnail, second: Thumbnail) -> bool:
-    """Returns whether only a figure has entered or jumped, before a background that rests."""
-    if (np.abs(first.grey - second.grey) <= MAX_NOISE_GREY_LEVELS).mean() > _MAX_UNCHANGED_FRACTION:
-        return True
-    tolerance = 1 + 0.02 * np.maximum(first.colors, second.colors).max(axis=2)
-    is_changed = np.abs(first.colors - second.colors).max(axis=2) > tolerance
-    _, _, width, height = cv2.boundingRect(is_changed.astype(np.uint8))
+    """Returns whether the background rests, and a figure is small or takes its colours along."""
+    unchanged = (np.abs(first.grey - second.grey) <= MAX_NOISE_GREY_LEVELS).mean()
     limit = _MAX_FIGURE_RECOLORING * measure_color_change(first, second)
-    is_sparse = is_changed.sum() < _MAX_FIGURE_FILL * width * height
-    return bool(is_sparse and is_changed.mean() * measure_palette_change(first, second) < limit)
+    has_jumped = unchanged > 1 / 2 and measure_palette_change(first, second) < limit
+    return bool(has_jumped or unchanged > _MAX_UNCHANGED_FRACTION)
+
+
+def share_motion_blur(first: Thumbnail, second: Thumbnail) -> bool:
+    """Returns whether two frames are smeared the same way, unlike two photos."""
+    return (first.smear * second.smear.conjugate()).real > _MIN_COMMON_SMEAR
 
 
 def _correlate(first: FloatArray, second: FloatArray) -> FloatArray:

@@ -10,7 +10,8 @@ from vidstyle.studio.parameters import Parameters
 def name_files(parameters: Parameters, upload_names: Mapping[Path, str]) -> dict[Path, Path]:
     """Returns the name of each of the job's files in a directory that holds the user's files.
 
-    Of different files with one name, all but the first are named by their full paths.
+    Of different files with one name, only the input or else the latest upload gets that name. The
+    others are named by their full paths.
 
     Args:
         upload_names: the path of each uploaded copy → the name of the user's own file.
@@ -18,9 +19,11 @@ def name_files(parameters: Parameters, upload_names: Mapping[Path, str]) -> dict
     job = parameters.job
     names = {job.source: Path(upload_names.get(job.source, job.source.name))}
     styles = (path for look in job.list_looks() for path in look.styles)
+    latest = {Path(name): path for path, name in upload_names.items()}
     for path in *styles, *map(Path, job.settings.keyframes):
         name = Path(upload_names.get(path, path))
-        names.setdefault(path, path.absolute() if name in names.values() else name)
+        is_taken = name in names.values() or latest.get(name, path) != path
+        names.setdefault(path, path.absolute() if is_taken else name)
     return names
 
 

@@ -1,6 +1,7 @@
 """Saves the looks of a film as a settings file, and reads such a file without trusting it."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
 from pathlib import Path, PureWindowsPath
 from typing import Any, NamedTuple
 
@@ -24,15 +25,23 @@ class LoadedLooks(NamedTuple):
     """What the page can use of a settings file."""
 
     fields: dict[str, Any]
-    """New values of `Parameters`. The `looks` lack the styles, which may not be uploaded yet."""
+    """New values of `Parameters`. The `looks` lack the styles, which may not be uploaded yet.
+    A file without looks has no `looks`."""
     style_names: dict[Shot, list[str]]
     """The styles of each shot, as the file names them. No name may be opened as a path."""
     ignored: list[str]
     """The keys that the page has no control for."""
 
 
-def write_looks(parameters: Parameters, upload_names: Mapping[Path, str]) -> Path:
-    """Writes the settings file that the equivalent command names, and returns the file's path."""
+def write_looks(
+    parameters: Parameters, upload_names: Mapping[Path, str], awaited: Mapping[Shot, list[str]]
+) -> Path:
+    """Writes the settings file that the equivalent command names, and returns the file's path.
+
+    Args:
+        awaited: the styles of the shots that still lack one.
+    """
+    parameters = replace(parameters, looks=set_styles(parameters.looks, awaited))
     names = name_files(parameters, upload_names)
     values = {keyword: getattr(parameters, field) for keyword, field in _FIELDS.items()}
     entries = parameters.list_entries(lambda path: format_path(names.get(Path(path), path)))
@@ -75,15 +84,30 @@ def read_looks(file: Path, parameters: Parameters) -> LoadedLooks:
             looks[shot] = to_fields(dict(entry.values))
             if entry.styles is not None:
                 style_names[shot] = [*map(str, entry.styles)]
-    return LoadedLooks(to_fields(values) | {"looks": looks}, style_names, [*dict.fromkeys(ignored)])
+    fields = to_fields(values) | ({"looks": looks} if looks else {})
+    return LoadedLooks(fields, style_names, [*dict.fromkeys(ignored)])
 
 
-def find_style(name: str, styles: list[str], upload_names: Mapping[Path, str]) -> str | None:
-    """Returns the style on offer that a file names, by its path or else by its file name."""
-    if name in styles:
-        return name
-    by_name = {upload_names.get(Path(path), Path(path).name): path for path in styles}
-    return by_name.get(strip_directory(name))
+def set_styles(
+    looks: Mapping[Shot, Mapping[str, Any]], styles: Mapping[Shot, list[str]]
+) -> dict[Shot, Mapping[str, Any]]:
+    """Returns looks in which some shots have other styles."""
+    return {**looks} | {shot: {**looks.get(shot, {}), "styles": styles[shot]} for shot in styles}
+
+
+def find_styles(
+    names: Iterable[str], styles: Iterable[str], upload_names: Mapping[Path, str]
+) -> dict[str, str]:
+    """Returns name → style, by the path or else by the file name. No two names share a style."""
+    names, styles = dict.fromkeys(names), [*styles]
+    found = {name: name for name in names if name in styles}
+    by_name = {
+        upload_names.get(Path(path), Path(path).name): path for path in styles if path not in found
+    }
+    for name in names:
+        if name not in found and strip_directory(name) in by_name:
+            found[name] = by_name.pop(strip_directory(name))
+    return found
 
 
 def strip_directory(name: str) -> str:

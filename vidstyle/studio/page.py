@@ -125,7 +125,8 @@ def build_page(studio: Studio) -> gr.Blocks:
         for name, (event, _) in handlers.items():
             component = components[name]
             inputs = [tab_snapshot] if event in ("click", "select") else [tab_snapshot, component]
-            mode = "always_last" if event == "input" else "multiple"
+            # A postponed value of a look could arrive after another shot has been chosen.
+            mode = "always_last" if name.endswith("frame") and event == "input" else "multiple"
             add_listener = getattr(component, event)
             # The frame's limits can change while an event is queued. Gradio would then reject the
             # value, whereas the studio clamps the value. Of an upload, Gradio would drop the name.

@@ -1,12 +1,13 @@
 """The server-side state of the studio, and the event handlers that change it."""
 
 import threading
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import CancelledError, ThreadPoolExecutor
 from contextlib import contextmanager
 from contextvars import Context
 from dataclasses import replace
 from functools import partial
+from itertools import chain
 from pathlib import Path
 from textwrap import shorten
 from typing import Any
@@ -22,7 +23,7 @@ from vidstyle.media.images.sequences import frame_name
 from vidstyle.pipeline.job.description import Job
 from vidstyle.pipeline.job.painting_files import find_paintings
 from vidstyle.studio.estimate import relative_cost
-from vidstyle.studio.looks_file import find_style, read_looks, write_looks
+from vidstyle.studio.looks_file import find_styles, read_looks, set_styles, write_looks
 from vidstyle.studio.messages import Warnings, collect_warnings, format_error, refuse_audio
 from vidstyle.studio.parameters import LOOK_KEYWORDS, Parameters, Shot
 from vidstyle.studio.selection import Selection
@@ -207,16 +208,20 @@ class Studio:
     def add_styles(self, paths: Sequence[str]) -> None:
         """Offers and selects new style images. With `blend_styles`, the current styles stay too.
 
-        Images that a loaded settings file has asked for go to their shots instead.
+        While styles of a loaded file are missing, the images take their places, first by name.
         """
         self._refuse_during_job()
         refuse_audio(*paths)
         with collect_warnings(self.warnings):
             for path in paths:
                 read_style(Path(path))
+        missing = self.missing_styles
         self.available_styles = [*dict.fromkeys([*self.available_styles, *paths])]
-        if self._list_awaited(lambda style: style in paths):
-            self._apply_looks(self.awaited_styles, looks=self.parameters.looks)
+        if missing:
+            found = find_styles(missing, paths, self.upload_names)
+            others = (path for path in paths if path not in found.values())
+            found |= zip((name for name in missing if name not in found), others, strict=False)
+            self._apply_looks(self.awaited_styles, found, looks=self.parameters.looks)
         else:
             self.update(styles=[*dict.fromkeys([*self.parameters.displayed.styles, *paths])])
 
@@ -235,12 +240,17 @@ class Studio:
 
     def save_looks(self) -> Path:
         """Writes the looks as a settings file."""
-        return write_looks(self.parameters, self.upload_names)
+        return write_looks(self.parameters, self.upload_names, self.awaited_styles)
 
     def load_looks(self, path: str) -> None:
-        """Replaces the looks by those of a settings file. Raises UsageError if it is invalid."""
+        """Loads a settings file, whose looks replace all others. Raises UsageError if invalid."""
         fields, style_names, ignored = read_looks(Path(path), self.parameters)
-        self._apply_looks(style_names, edits_shot=False, **fields)
+        if "looks" in fields:
+            names = chain.from_iterable(style_names.values())
+            found = find_styles(names, self.available_styles, self.upload_names)
+            self._apply_looks(style_names, found, edits_shot=False, **fields)
+        else:
+            self.update(edits_shot=False, **fields)
         self.warnings.pop("looks", None)
         if ignored:
             keys = shorten(", ".join(ignored), _MAX_KEY_LIST_CHARACTERS)
@@ -248,28 +258,29 @@ class Studio:
 
     @property
     def missing_styles(self) -> list[str]:
-        """The styles that a loaded file names, and that are neither uploaded nor bundled."""
-        return self._list_awaited(lambda style: style is None)
+        """The styles of a loaded file that are not on offer, those of the chosen shot first."""
+        chosen = self.parameters.edits_shot and self.parameters.shot
+        shots = sorted(self.awaited_styles, key=lambda shot: shot != chosen)
+        names = dict.fromkeys(name for shot in shots for name in self.awaited_styles[shot])
+        return [name for name in names if name not in self.available_styles]
 
-    def _find_style(self, name: str) -> str | None:
-        return find_style(name, self.available_styles, self.upload_names)
+    def _apply_looks(
+        self, style_names: Mapping[Shot, list[str]], found: Mapping[str, str], **fields: Any
+    ) -> None:
+        """Updates `looks` and other fields, with the named styles of each shot that lacks none.
 
-    def _list_awaited(self, accepts: Callable[[str | None], bool]) -> list[str]:
-        names = dict.fromkeys(name for names in self.awaited_styles.values() for name in names)
-        return [name for name in names if accepts(self._find_style(name))]
-
-    def _apply_looks(self, style_names: dict[Shot, list[str]], **fields: Any) -> None:
-        """Updates `looks` and other fields, with the named styles of each shot that lacks none."""
-        looks, awaited = dict(fields.pop("looks")), {}
+        Args:
+            found: the styles on offer that some of the names stand for.
+        """
+        complete: dict[Shot, list[str]] = {}
+        awaited: dict[Shot, list[str]] = {}
         for shot, names in style_names.items():
-            styles = [*map(self._find_style, names)]
-            if None in styles:
-                awaited[shot] = names
-            else:
-                # A saved look ends with the selection's own style, which the job adds again.
-                is_added = styles[1:] and styles[-1:] == self.parameters.object_styles
-                looks[shot] = {**looks.get(shot, {}), "styles": styles[:-1] if is_added else styles}
-        self.update(looks=looks, **fields)
+            styles = [found.get(name, name) for name in names]
+            # A saved look ends with the selection's own style, which the job adds again.
+            if styles[1:] and styles[-1:] == self.parameters.object_styles:
+                styles.pop()
+            (complete if {*styles} <= {*self.available_styles} else awaited)[shot] = styles
+        self.update(**fields | {"looks": set_styles(fields["looks"], complete)})
         self.awaited_styles = awaited
 
     def begin_selection(self) -> None:
@@ -341,8 +352,8 @@ class Studio:
         self.update(frame=list(self.parameters.paintings)[position])
 
     def start(self) -> None:
-        """Starts or resumes stylizing the input, unless the job is running already."""
-        if self.is_running:
+        """Starts or resumes the job, unless it is running already, or a style is missing."""
+        if self.is_running or self.awaited_styles:
             return
         self.update(mask_mode=self.parameters.mask_mode or "exclude")
         self.video_job.earlier_results = self.results

@@ -196,15 +196,16 @@ def _render_viewport(studio: Studio, declare: Declare, control: Declare) -> None
 
 
 def _render_shots(studio: Studio, declare: Declare, is_visible: bool) -> None:
-    """Declares the strip of shots, and the tools for their looks."""
+    """Declares the strip of shots and its tools. With a chosen shot, the strip always shows."""
     parameters = studio.parameters
     look = parameters.looks.get(parameters.shot, {}) if parameters.shot else {}
+    has_strip = is_visible or (parameters.has_cuts and parameters.edits_shot)
     declare(
         gr.HTML,
         "shots",
         on_select=studio.choose_shot,
-        value=strip_html(studio) if is_visible else "",
-        visible=is_visible,
+        value=strip_html(studio) if has_strip else "",
+        visible=has_strip,
         js_on_load=STRIP_SCRIPT,
     )
     is_idle = not studio.is_running
@@ -241,6 +242,8 @@ def _render_sidebar(studio: Studio, declare: Declare, control: Declare) -> None:
         control(
             gr.CheckboxGroup,
             "styles",
+            # Only "Leave as filmed" takes a shot's last style away.
+            convert=lambda styles: styles or _list_shot_styles(studio.parameters),
             choices=_style_choices(studio),
             label="Style",
             info="Select none to use your keyframes as the style." if parameters.paintings else "",
@@ -302,6 +305,7 @@ def _render_sidebar(studio: Studio, declare: Declare, control: Declare) -> None:
             on_click=studio.start,
             value="Resume" if video_job.can_resume else f"Stylize {info.kind}",
             visible=not (video_job.output or studio.is_running),
+            interactive=not studio.awaited_styles,
             variant="primary",
         )
         declare(gr.Button, "stop", on_click=studio.stop, value="Stop", visible=studio.is_running)
@@ -346,6 +350,10 @@ def draw_selection(selection: Selection, frame: Frame) -> Image.Image:
     outline = mask.filter(ImageFilter.FIND_EDGES)
     result.paste("white", mask=outline)
     return result
+
+
+def _list_shot_styles(parameters: Parameters) -> list[str]:
+    return parameters.displayed.styles if parameters.edits_shot else []
 
 
 def _style_choices(studio: Studio) -> list[tuple[str, str]]:
@@ -421,7 +429,7 @@ def _status_html(studio: Studio) -> str:
                 "Tracking the people comes on top, once per clip and range, and can take longer."
             )
     missing = ", ".join(map(strip_directory, studio.missing_styles))
-    request = missing and f"The loaded looks need {missing}. Add them to your own style images."
+    request = missing and f"The loaded looks need {missing}. The next styles that you add go there."
     warnings = (studio.warnings | task.warnings).values()
     for message in filter(None, [video_job.error, request, *warnings]):
         status += f'<p role="alert">{html.escape(message)}</p>'

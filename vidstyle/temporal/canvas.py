@@ -23,8 +23,8 @@ from vidstyle.ops.pixels import (
 )
 from vidstyle.ops.resize import resample, size_of
 from vidstyle.ops.warp import oversample, sample, warp_oversampled, warp_pixels
+from vidstyle.synthesis.sharpness import measure_variance
 from vidstyle.temporal.analysis import FrameContent
-from vidstyle.temporal.sharpness import measure_variance
 from vidstyle.types import People, Size
 
 _MAX_OVERSAMPLED_SIDE_PX = 16383

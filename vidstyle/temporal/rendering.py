@@ -14,10 +14,10 @@ from torch import Tensor
 from vidstyle.ops.filters import gaussian_blur, is_blank, mean_channel, ramp, soft_threshold
 from vidstyle.ops.pixels import to_pixels
 from vidstyle.ops.resize import resample
+from vidstyle.synthesis.sharpness import restore_variance
 from vidstyle.temporal.analysis import FrameContent
 from vidstyle.temporal.canvas import Canvas, Map
 from vidstyle.temporal.detail import detail_change_mask, replace_detail
-from vidstyle.temporal.sharpness import restore_variance
 
 _CHANGE_SIGMA_PX = 0.6
 """Sigma of the blur on the colour change that `render` adds, in working-resolution pixels."""

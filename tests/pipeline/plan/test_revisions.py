@@ -140,7 +140,7 @@ def test_kept_workspace_keeps_its_cuts_under_another_detector(film, monkeypatch)
 
     assert count_shots() == 2
     monkeypatch.setattr("vidstyle.pipeline.plan.scans.__version__", "later")
-    monkeypatch.setattr("vidstyle.shots.cuts._is_cut", lambda *_: False)
+    monkeypatch.setattr("vidstyle.shots.cuts._explain_cut", lambda *_: "")
     assert count_shots() == count_shots(start="1f") == 2
     assert count_shots(fresh=True) == 1
 
