@@ -307,6 +307,7 @@ def simulate(backend, allows_threads=False):
             patch.setattr(replay._Graph, "_record", record)
             patch.setattr(torch.cuda, "memory_reserved", lambda _: device.reserved_bytes)
             patch.setattr(torch.cuda, "graph_pool_handle", object)
+            patch.setattr(torch.cuda, "Stream", lambda _: object())
             patch.setattr(torch.cuda, "get_allocator_backend", lambda: "native")
             patch.setattr(torch.cuda, "is_current_stream_capturing", lambda: False)
             patch.setattr(convert, "CUDA_DEVICE_TYPES", {FAKE.type}, raising=False)

@@ -98,8 +98,8 @@ class _Task(Future[Any]):
         call, self._call, self.thread = self._call, (), get_ident()
         if self.set_running_or_notify_cancel():
             try:
-                _, *call = (x.result() if isinstance(x, Future) else x for x in call)
-                self.set_result(self._context.run(*call))
+                _, *resolved = (x.result() if isinstance(x, Future) else x for x in call)
+                self.set_result(self._context.run(*resolved))
             except BaseException as error:
                 self.set_exception(error)
 
@@ -143,9 +143,14 @@ class TaskQueue:
         context = copy_context()
         context.run(stop_conditions.set, (*stop_conditions.get(), lambda: self._is_closed))
         task = _Task(self._pool, context, after, function, *arguments)
-        self._futures.add(task)
-        task.add_done_callback(self._futures.discard)
-        task.start()
+        try:
+            self._futures.add(task)
+            task.add_done_callback(self._futures.discard)
+            task.start()
+        except KeyboardInterrupt:  # `join` must not wait for a task that never starts
+            if task.cancel():
+                self._futures.discard(task)
+            raise
         return task
 
     def map[Result](

@@ -122,7 +122,8 @@ def test_title_is_no_serial_number():
 
 def test_title_with_coordinates_in_any_language_stays_behind():
     titles = ["01.08.2026 to 15.08.2026", "Pi is 3.14159", "Lap times 31.245 / 30.998"]
-    positions = ["Breite 52,5200 Länge 13,4050", *READINGS[3:]]
+    titles += ["Urlaub 12.2019 bis 01.2020", "Show.S01E01.2019.S01E02.1080p"]
+    positions = ["Breite 52,2019 Länge 13,4050", "Breite 52,5200 Länge 13,4050", *READINGS[3:]]
     assert [text for text in titles + positions if filter_tags({"title": text})] == titles
 
 

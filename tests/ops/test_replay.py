@@ -121,6 +121,15 @@ def test_graphs_and_their_scratch_leave_room_on_the_card(
     assert len(graphs) == expected
 
 
+def test_idle_engine_gives_its_share_of_the_card_to_a_working_one(graphs):
+    function, other = replayable(torch.neg), GraphCache(FAKE)
+    with patch("torch.cuda.mem_get_info", return_value=(5e9, 20_000)):
+        for cache in graphs, graphs, other, other:
+            with cache.activate():
+                function(fill(1, 500))
+    assert (len(graphs), len(other)) == (0, 1)
+
+
 def test_nothing_is_recorded_with_comfyuis_allocator():
     function = replayable(lambda values: 2 * values)
     with patch("torch.cuda.get_allocator_backend", return_value="cudaMallocAsync"):

@@ -278,6 +278,11 @@ def test_footage_behind_the_title_of_a_card_is_a_shot(footage, ground: int) -> N
     assert cuts(add_title(card + dissolve(card, shot, np.linspace(0.2, 2, 10).clip(0, 1)))) == []
 
 
+def test_each_of_several_short_cards_is_a_shot(footage) -> None:
+    white, black = ([np.full_like(footage[0][0], level)] * 8 for level in (255, 0))
+    assert cuts(white + add_title(black) + footage[0]) == [8, 16]
+
+
 def test_new_framing_before_a_resting_wall_is_a_cut() -> None:
     wall = cv2.GaussianBlur(procedural_image(144, 256), (0, 0), 12)
 

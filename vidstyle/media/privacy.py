@@ -60,8 +60,8 @@ _POSITION = re.compile(
 )
 """Pattern of the unambiguous spellings of geographic coordinates. U+FFFD stands for the degree sign
 of another encoding than UTF-8."""
-_PRECISE_PAIR = re.compile(r"(?:(?<!\d)(?<!\d\.)\d{1,3}[.,٫]\d{4}.*?){2}", re.DOTALL)
-"""Pattern of two numbers with four or more decimals, with any words between. Dates do not match."""
+_DECIMALS = re.compile(r"(?<!\d)(?<!\d\.)\d{1,3}[.,٫](\d{4,}+)(?!p)")
+"""Pattern of a number's four or more decimals, unlike those of 01.08.2026 or E02.1080p."""
 _SERIAL_NUMBER = re.compile(
     r"""(serial[ _]?(number|no)|\bs/n|\bsn:)\W{0,3}[a-z]*\d\w{3}
     |\b(serial|sn)\W{0,3}(?!s\d+e\d+\b)[a-z]*(\d{5}|\d\w{5})""",
@@ -158,5 +158,11 @@ def _is_private(value: object) -> bool:
         texts = [value.decode("utf-16-le", "replace"), value.decode(errors="replace")]
     elif isinstance(value, str):  # Pillow reads UTF-8 as Latin-1
         texts = [value, value.encode("latin-1", "replace").decode(errors="replace")]
-    patterns = _POSITION, _PRECISE_PAIR, _SERIAL_NUMBER
-    return any(pattern.search(text) for pattern in patterns for text in texts)
+    finders = has_position, _has_precise_pair, _SERIAL_NUMBER.search
+    return any(find(text) for find in finders for text in texts)
+
+
+def _has_precise_pair(text: str) -> bool:
+    """Returns whether a text has two precise numbers, which are not both months, as 12.2019 is."""
+    decimals = _DECIMALS.findall(text)
+    return len(decimals) > 1 and not all(re.fullmatch(r"(19|20)\d\d", x) for x in decimals)

@@ -10,9 +10,9 @@ from collections import OrderedDict
 from collections.abc import Callable, Hashable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar, copy_context
-from functools import cache, lru_cache, wraps
+from functools import lru_cache, wraps
 from threading import Lock
-from typing import Any, ClassVar, cast
+from typing import Any, ClassVar, NamedTuple, cast
 from weakref import WeakSet
 
 import torch
@@ -51,13 +51,23 @@ _active: ContextVar[GraphCache | None] = ContextVar("graphs", default=None)
 _constants: ContextVar[list[object]] = ContextVar("constants")
 """The cached tensors that the running `replayable` function has used."""
 _lock = Lock()
-"""Guards all caches. A replay overwrites its graph's tensors, and recordings share a stream."""
+"""Guards all caches. A replay overwrites its graph's tensors, and a cache can clear the others."""
+
+
+class _Pool(NamedTuple):
+    """The scratch memory of some graphs, and the stream on which they are recorded.
+
+    torch keeps a workspace of cuBLAS for each stream, so pools must not share one.
+    """
+
+    handle: Any
+    stream: Any
 
 
 class _Graph:
     """A recorded call, with the tensors that the call reads and writes."""
 
-    def __init__(self, function: Callable[..., Any], arguments: _Arguments, pool: object) -> None:
+    def __init__(self, function: Callable[..., Any], arguments: _Arguments, pool: _Pool) -> None:
         self._constants: list[object] = []  # a graph does not keep its operands alive
         arguments, self._pool, self.last_use = _clone(arguments), pool, 0
         self._inputs = [*_list_tensors(arguments).values()]
@@ -81,8 +91,8 @@ class _Graph:
         gc.disable()  # freeing another graph would end the recording
         try:
             # Unlike `torch.cuda.graph`, this neither waits for the GPU nor empties the cache.
-            with torch.cuda.device(device), torch.cuda.stream(_get_stream(device)):
-                self._graph.capture_begin(self._pool, capture_error_mode="thread_local")
+            with torch.cuda.device(device), torch.cuda.stream(self._pool.stream):
+                self._graph.capture_begin(self._pool.handle, capture_error_mode="thread_local")
                 try:
                     return call()
                 finally:
@@ -105,7 +115,7 @@ class GraphCache:
         self._graphs: dict[Hashable, _Graph] = {}
         self._countdowns: OrderedDict[Hashable, tuple[int, int]] = OrderedDict()
         """Signature → the plain calls until its recording, and those after a failure."""
-        self._pool: object = None
+        self._pool = _Pool(None, None)
         self._scratch_bytes = self._call_count = 0
         with _lock:
             self._all.add(self)
@@ -164,6 +174,8 @@ class GraphCache:
             logger.info("cannot replay %s: %s", function.__name__, error)
             self._countdowns[signature] = delay, 2 * delay
             self._clear()  # only that frees the scratch memory; the others are recorded again
+        if signature not in self._graphs:
+            torch.cuda.empty_cache()  # no other pool can use the memory of a freed one
         return self._graphs.get(signature)
 
     def _add_graph(
@@ -174,7 +186,8 @@ class GraphCache:
             if self._call_count - graph.last_use > _MAX_IDLE_CALLS:
                 del self._graphs[key]
         if not self._graphs:
-            self._pool, self._scratch_bytes = torch.cuda.graph_pool_handle(), 0
+            stream = torch.cuda.Stream(self._device)  # type: ignore[no-untyped-call, unused-ignore]
+            self._pool, self._scratch_bytes = _Pool(torch.cuda.graph_pool_handle(), stream), 0
         if torch.cuda.mem_get_info(self._device)[0] < _MIN_FREE_BYTES:
             torch.cuda.empty_cache()
         free_bytes, total_bytes = torch.cuda.mem_get_info(self._device)
@@ -183,9 +196,16 @@ class GraphCache:
         reserved_bytes = torch.cuda.memory_reserved(self._device)
         self._graphs[signature] = _Graph(function, arguments, self._pool)
         self._scratch_bytes += torch.cuda.memory_reserved(self._device) - reserved_bytes
-        byte_count = sum(x._count_bytes() for x in self._all if x._device == self._device)
-        if byte_count > _MAX_MEMORY_FRACTION * total_bytes:
+        limit = _MAX_MEMORY_FRACTION * total_bytes
+        if self._count_bytes() > limit:
             raise torch.OutOfMemoryError("the graphs would exceed their share of the card")
+        others = [x for x in self._all if x._device == self._device and x is not self]
+        if sum(cache._count_bytes() for cache in (self, *others)) > limit:
+            retry = _CALLS_BEFORE_RETRY, _CALLS_BEFORE_RETRY
+            for other in others:  # they may be idle; if not, they record again after a while
+                other._countdowns.update(dict.fromkeys(other._graphs, retry))
+                other._clear()
+            torch.cuda.empty_cache()
 
     def _count_bytes(self) -> int:
         return self._scratch_bytes + sum(graph.byte_count for graph in self._graphs.values())
@@ -294,10 +314,4 @@ def _describe(value: Any, tensors: _Tensors) -> Hashable:
         value = [*value.items()]
     if isinstance(value, tuple | list):
         return tuple([_describe(item, tensors) for item in value])
-    return type(value), value  # 2 equals 2.0, but can give another dtype
-
-
-@cache
-def _get_stream(device: torch.device) -> Any:
-    """Returns the stream on which a device's graphs are recorded."""
-    return torch.cuda.Stream(device)  # type: ignore[no-untyped-call, unused-ignore]
+    return cast(Hashable, (type(value), value))  # 2 equals 2.0, but can give another dtype

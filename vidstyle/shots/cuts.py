@@ -253,23 +253,28 @@ def _explain_cut(window: _Window, later: int) -> str:
 
 
 def _does_card_switch(window: _Window, later: int) -> bool:
-    """Returns whether footage replaces a card, or a card the footage, unlike in a fade or a flash.
+    """Returns whether a card comes or goes at once, unlike in a fade or a flash.
 
     The card's title may stay. A black frame is no card, since it belongs to the shot beside it.
     """
 
-    def measure(*pairs: tuple[int, int]) -> list[float]:
-        shown = ([window[x].thumbnail for x in pair] for pair in pairs if window.has(*pair))
-        return [measure_palette_change(*pair) for pair in shown]
+    def measure(first: int, second: int) -> float:
+        return measure_palette_change(window[first].thumbnail, window[second].thumbnail)
 
-    before, after = window[-1].thumbnail, window[later].thumbnail
-    card, beside = (before, (later, later + 1)) if before.is_card else (after, (-2, -1))
-    if before.is_card == after.is_card or is_black(card.grey.astype(np.uint8)):
+    def is_brief(*positions: int) -> bool:
+        return all(window[position].seconds < _MIN_HOLD_SECONDS for position in positions)
+
+    cards = [window[x].thumbnail for x in (-1, later) if window[x].thumbnail.is_card]
+    if not cards or any(is_black(card.grey.astype(np.uint8)) for card in cards):
         return False
-    change = measure_palette_change(before, after)
-    across = measure((-2, later), (-1, later + 1), (-3, later), (-1, later + 2))
-    is_lasting = min(across, default=change) > _MIN_LASTING_FRACTION * change
-    return is_lasting and change > _MIN_SUDDEN_RATIO * max(measure(beside), default=0)
+    change = measure(-1, later)
+    for first, second in (-2, later), (-1, later + 1), (-3, later), (-1, later + 2):
+        is_flash = window.has(first, second) and is_brief(*range(first + 1, second))
+        if is_flash and measure(first, second) <= _MIN_LASTING_FRACTION * change:
+            return False
+    beside = (pair for pair in ((-1, -2), (later, later + 1)) if window.has(*pair))
+    usual = max((measure(*pair) for pair in beside if is_brief(pair[0])), default=0)
+    return change > max(_MIN_SUDDEN_RATIO * usual, _MIN_SUDDEN_CHANGE)
 
 
 def _is_blend(window: _Window, position: int) -> bool:

@@ -115,6 +115,7 @@ def match_patches(
     sizes, rotates = (size_of(style.image), size_of(image)), angles is not None
     uniform, passes = _draw_numbers(seed, search, shape.side, *sizes, image.device)
     sources, candidates = _draw_candidates(style, style_weights, uniform, shape, rotates)
+    axes: Tensor | None
     if is_cheap_to_read(image):
         axes = find_principal_axes(candidates[:_SAMPLE_COUNT], _PCA_COMPONENTS)
     elif (axes := style.axes.get((shape, search, rotates))) is None:  # those of the whole style

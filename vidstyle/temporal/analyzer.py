@@ -13,6 +13,7 @@ from vidstyle.concurrency import TaskQueue, take_ahead
 from vidstyle.flow.occlusion import has_content_changed
 from vidstyle.nst.image_stylizer import ImageStylizer
 from vidstyle.ops.dispatch import view_array, view_tensor
+from vidstyle.ops.replay import retry_without_graphs
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.ops.style_blend import StyleBlend
 from vidstyle.ops.tiling import crop
@@ -83,7 +84,7 @@ class FrameAnalyzer:
             compared = tasks.map(self._compare, tasks.map(self._describe, followed), in_order=True)
             analyses: Iterator[FrameAnalysis]
             if context.flow_estimator.uses_gpu:
-                analyses = map(self._add_flow, take_ahead(compared, count))
+                analyses = map(retry_without_graphs(self._add_flow), take_ahead(compared, count))
             else:
                 analyses = take_ahead(tasks.map(self._add_flow, compared), count)
             for frame in analyses:

@@ -51,7 +51,13 @@ def test_range_is_decoded_with_the_workarounds_for_the_encoder_that_the_first_pa
     np.testing.assert_array_equal(part.rgb, whole.rgb)
 
 
+@pytest.mark.parametrize("codec", ["libsvtav1", "libvpx-vp9", "libx265", "mpeg4", "ffv1"])
+def test_range_equals_those_frames_of_the_whole_video(tmp_path, codec):
+    path = make_clip(tmp_path / "a.mkv", 40, size=(64, 64), codec=codec, options={"g": "6"})
+    np.testing.assert_array_equal(read(path, start="38f")[0].rgb, read(path)[38].rgb)
+
+
 def test_bare_stream_is_refused_with_the_command_that_wraps_it(tmp_path):
     path = rewrite(make_clip(tmp_path / "a.mp4"), tmp_path / "a.h264", lambda _, packets: packets)
-    with pytest.raises(MediaError, match=r"bare video stream.*ffmpeg -r 25 -i INPUT -c copy"):
+    with pytest.raises(MediaError, match=r"bare video stream.*ffmpeg -r 25 -i INPUT"):
         read(path)

@@ -3,7 +3,7 @@
 import av
 import pytest
 
-from tests.clips import make_clip, read_packets
+from tests.clips import Extras, make_clip, read_packets
 from tests.media.helpers import convert
 
 SCRIPT = """[Script Info]
@@ -51,6 +51,19 @@ def test_words_of_a_subtitle_stay(tmp_path, text, target, expected):
     if target == "a.mp4":  # the text follows its length
         data = data[2 : 2 + int.from_bytes(data[:2])]
     assert data.decode().removeprefix("0,0,Default,,0,0,0,,") == expected
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("<Ann> <i>a < b & c > d</i>", "&lt;Ann&gt; <i>a &lt; b &amp; c &gt; d</i>"),
+        (r"C:\home &amp; away", r"C:\home &amp; away"),
+    ],
+)
+def test_words_of_subrip_stay(tmp_path, text, expected):
+    source = make_clip(tmp_path / "in.mkv", extras=Extras(subtitles=[(0, 0.1, text)]))
+    ((_, data),) = read_packets(convert(source, tmp_path / "a.webm"), "subtitle")
+    assert data.decode() == expected
 
 
 @pytest.mark.parametrize("language", ["deu", "fre", "swe", "fil", "eng"])

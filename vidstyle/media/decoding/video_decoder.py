@@ -471,7 +471,7 @@ def _decode_valid_frames(container: InputContainer, stream: VideoStream) -> Iter
         decoder = av.CodecContext.create(_ALPHA_DECODERS[decoder.name], "r")
     # AV1's decoder holds more frames with more threads. Other decoders keep FFmpeg's choice, since
     # the number of threads changes how H.264 conceals damage.
-    if decoder.name == "libdav1d":
+    if decoder.name == "libdav1d" and not decoder.is_open:
         decoder.thread_count = thread_count()
     # The sample aspect ratio can change within a broadcast, unless the container overrides it.
     initial_ratio = _sample_aspect_ratio(stream)
@@ -533,11 +533,11 @@ def open_video(path: Path) -> Iterator[tuple[InputContainer, VideoStream]]:
     with _translate_errors(path):
         try:
             container = _open_file(path, _ALLOWED_DEMUXERS)
-        except av.FFmpegError:
+        except av.FFmpegError:  # `-c copy` would give B-frames the wrong times
             with suppress(av.FFmpegError), _open_file(path, _BARE_DEMUXERS):
                 raise MediaError(
                     f"{path} is a bare video stream without timestamps; wrap it, with its frame "
-                    "rate: ffmpeg -r 25 -i INPUT -c copy wrapped.mp4"
+                    "rate: ffmpeg -r 25 -i INPUT -crf 12 wrapped.mp4"
                 ) from None
             raise
     with container:

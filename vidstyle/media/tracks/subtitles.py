@@ -48,8 +48,12 @@ _ASS_DRAWING = re.compile(rb"(\\p0*[1-9][^{}]*\}).*?(?=\{[^{}]*\\p0|\Z)", re.DOT
 """Pattern of the end of the tags that start a drawing, and of the drawing's commands."""
 _ASS_ESCAPES = {rb"\{{}": b"{", rb"\{": b"{", rb"\}": b"}", rb"\h": "\N{NBSP}".encode()}
 """What ASS escapes, but FFmpeg's encoders of other formats do not restore."""
-_WEBVTT_ESCAPES = {b"&": b"&amp;", b"<": b"&lt;", b">": b"&gt;"}
+_WEBVTT_ESCAPES = {b"&amp;": b"&amp;", b"&": b"&amp;", b"<": b"&lt;", b">": b"&gt;"}
 """What WebVTT reads as markup, but FFmpeg's encoder does not escape."""
+_SUBRIP_BRACKET = re.compile(rb"<(?!/?(?:[bius]|br ?/?|font\b[^<>]*)>)", re.IGNORECASE)
+"""Pattern of a bracket that is text in SubRip. FFmpeg would drop the words up to the next `>`."""
+_BRACKET_STAND_IN = "\ufdd0".encode()
+"""A noncharacter of Unicode, which takes such a bracket's place during decoding."""
 _TICK_SECONDS = Fraction(1, 1000)
 """Time base of converted subtitles."""
 
@@ -104,8 +108,12 @@ def _read_cue(packet: Packet) -> tuple[Cue, str]:
     if not decoder.codec.text_sub:
         return Cue(packet, b""), ""
     packet = _strip_comments(packet)
+    data = bytes(packet)
+    if decoder.name in ("srt", "subrip"):
+        data = _SUBRIP_BRACKET.sub(_BRACKET_STAND_IN, data)
     try:
-        texts = (event.ass.split(b",", 8)[-1] for event in decoder.decode(packet))
+        events = (event.ass.split(b",", 8)[-1] for event in decoder.decode(av.Packet(data)))
+        texts = (text.replace(_BRACKET_STAND_IN, b"<") for text in events)
         texts = (_ASS_DRAWING.sub(rb"\1", text) for text in texts)
         text = rb"\N".join(text for text in texts if re.sub(_ASS_TAGS, b"", text))
     except av.FFmpegError:  # not UTF-8, or damaged; a copy may still be legible
@@ -162,6 +170,11 @@ def _shown_at_zero(earlier: list[Packet]) -> list[Packet]:
     return timed + bitmap
 
 
+def _replace_outside_tags(text: bytes, replacements: dict[bytes, bytes]) -> bytes:
+    pattern = b"|".join([_ASS_TAGS, *map(re.escape, replacements)])
+    return re.sub(pattern, lambda match: replacements.get(match[0], match[0]), text)
+
+
 def add_text_track(output: OutputContainer) -> Any:
     """Adds and returns a stream that encodes text subtitles, in the codec of the container."""
     track: Any = output.add_stream(_TEXT_ENCODERS[output.format.name], time_base=_TICK_SECONDS)
@@ -175,13 +188,14 @@ def convert_cues(cues: Iterable[Cue], track: Any) -> Iterator[Packet]:
     MP4 shows one cue at a time, so cues that overlap are joined for the time that they share.
     """
     starting, times = defaultdict(list), set()
-    escapes = _ASS_ESCAPES | (_WEBVTT_ESCAPES if track.codec_context.name == "webvtt" else {})
-    pattern = re.compile(b"|".join([_ASS_TAGS, *map(re.escape, escapes)]))
+    escapes = _WEBVTT_ESCAPES if track.codec_context.name == "webvtt" else {}
     for packet, text in cues:
         start = round(decode_time(packet) / _TICK_SECONDS)
         end = start + round((packet.duration or 0) * packet.time_base / _TICK_SECONDS)
         if text:
-            starting[start].append((end, pattern.sub(lambda x: escapes.get(x[0], x[0]), text)))
+            is_escaped = stream_of(packet).codec_context.name in (*_ASS_DECODERS, "webvtt")
+            replacements = escapes | (_ASS_ESCAPES if is_escaped else {})
+            starting[start].append((end, _replace_outside_tags(text, replacements)))
             times |= {start, end}
     shown: list[tuple[int, bytes]] = []
     for start, stop in pairwise(sorted(times)):

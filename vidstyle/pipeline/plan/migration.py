@@ -74,7 +74,7 @@ _TEXT_KEYWORDS = (
     "start end codec codec_profile pix_fmt optimizer network_width style_loss mask_blend"
 )
 """The settings whose values format 1 holds without quotes."""
-_SCAN_VERSIONS = (
+_SCAN_VERSIONS: tuple[list[object], ...] = (
     ["1.8.0"],
     ["1.9.0", ["scan", "frames_key", "letterbox_key", "unrounded_key", "cells"], []],
 )
