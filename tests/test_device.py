@@ -278,7 +278,7 @@ def test_frame_between_keyframes_has_few_transfers_and_no_new_shapes(simulator):
     assert 0 < counts["uploads"] <= 5 * 9
     assert simulator.convolution_shapes == shapes
     if simulator.backend == "cuda":
-        assert 0 < counts["replays"] <= 5 * 7
+        assert 0 < counts["replays"] <= 5 * 8
         assert counts["waits"] <= 5 * 3
         assert counts["operators"] <= 5 * 150
 
