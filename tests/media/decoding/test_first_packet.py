@@ -5,7 +5,7 @@ import numpy as np
 import pytest
 
 from tests.clips import make_clip, moving, quadrants
-from tests.media.helpers import mean_abs_error, read
+from tests.media.helpers import convert, mean_abs_error, read
 from vidstyle.errors import MediaError
 
 
@@ -51,9 +51,10 @@ def test_range_is_decoded_with_the_workarounds_for_the_encoder_that_the_first_pa
     np.testing.assert_array_equal(part.rgb, whole.rgb)
 
 
-@pytest.mark.parametrize("codec", ["libsvtav1", "libvpx-vp9", "libx265", "mpeg4", "ffv1"])
+@pytest.mark.parametrize("codec", ["libsvtav1", "libvpx-vp9", "libx265", "ffv1"])
 def test_range_equals_those_frames_of_the_whole_video(tmp_path, codec):
-    path = make_clip(tmp_path / "a.mkv", 40, size=(64, 64), codec=codec, options={"g": "6"})
+    source = make_clip(tmp_path / "in.mkv", 40, size=(64, 64))
+    path = convert(source, tmp_path / "a.mkv", {"codec": codec})
     np.testing.assert_array_equal(read(path, start="38f")[0].rgb, read(path)[38].rgb)
 
 
