@@ -1219,7 +1219,7 @@ def test_job_shows_its_own_warnings_once_and_as_text(studio, monkeypatch):
     def warn(seconds):
         logging.getLogger("vidstyle.media").warning("%s is damaged at %d s", "<b>", seconds)
 
-    monkeypatch.setattr(VideoJob, "run", lambda _: [*parallel_map(warn, [1, 2], threads=1)])
+    monkeypatch.setattr(VideoJob, "run", lambda _: [*parallel_map(warn, [1, 2], in_order=True)])
     with pause_worker(VideoJob, "run") as wait_for_warnings:
         studio.start()
         wait_for_warnings()
