@@ -14,7 +14,7 @@ from vidstyle.temporal.frame_optimizer import FrameOptimizer
 def find_renewed_pixels(results):
     """Consumes stylized frames, and returns them with the masks of new strokes by frame index."""
     renewed = defaultdict(float)
-    optimize, initialize = FrameOptimizer.optimize, FrameOptimizer.initialize_new_pixels
+    optimize, initialize = FrameOptimizer.optimize, FrameOptimizer.fill_new_pixels
 
     def record(frame, mask):
         index = frame.analysis.source.index
@@ -24,12 +24,12 @@ def find_renewed_pixels(results):
         record(frame, start.reinitialize)
         return optimize(self, frame, warped, start, plan, people)
 
-    def record_initialize(self, frame, warped, start, people, content):
+    def record_initialize(self, frame, warped, start, people):
         record(frame, start.update)
-        return initialize(self, frame, warped, start, people, content)
+        return initialize(self, frame, warped, start, people)
 
     with patch.multiple(
-        FrameOptimizer, optimize=record_optimize, initialize_new_pixels=record_initialize
+        FrameOptimizer, optimize=record_optimize, fill_new_pixels=record_initialize
     ):
         return [*results], dict(renewed)
 
