@@ -56,7 +56,8 @@ def measure_cost(function, *arguments):
         return function(*arguments), sum(costs)
 
 
-@patch("vidstyle.temporal.driver._RENDERED_AHEAD_FRAMES", 0)  # ties the work to its own frame
+# Without frames ahead, the work belongs to its own frame.
+@patch.multiple("vidstyle.temporal.driver", _RENDERED_AHEAD_FRAMES=0, _FINISHED_AHEAD_FRAMES=0)
 def measure_costs(results):
     """Returns the items of an iterator, and the cost of each."""
     pairs = []

@@ -41,6 +41,8 @@ from vidstyle.types import FloatArray, Frame, ImageArray
 
 _RENDERED_AHEAD_FRAMES = 2
 """Number of frames that may wait for their rendering while the next frame is stylized."""
+_FINISHED_AHEAD_FRAMES = 1
+"""Number of further frames that may wait for their light and letterbox."""
 
 type _Planned = tuple[Interval, Keyframe | None]
 """An interval, and the interval's stylized keyframe if the method has one."""
@@ -301,7 +303,8 @@ def _render_intervals(
             closing(_stylize_interval(interval, keyframe, state, optimizer)) as frames,
             closing(optimizer.context.map_ahead(start, frames, _RENDERED_AHEAD_FRAMES)) as started,
         ):
-            yield from parallel_map(_finish, map(fetch, started), count=1, is_lane=True)
+            fetched = map(fetch, started)
+            yield from parallel_map(_finish, fetched, _FINISHED_AHEAD_FRAMES, is_lane=True)
         del interval  # frees this interval's frames before more frames are read
 
 
