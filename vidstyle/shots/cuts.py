@@ -231,11 +231,13 @@ def _explain_cut(window: _Window, later: int) -> str:
     has_context = window.has(later + 1) and (window.has(-2) or window[-1].last is not None)
     if may_be_reframed and has_context and change > _MIN_SUDDEN_RATIO * usual:
         return "the framing changes at once"
+    if unmatched < _MIN_UNMATCHED:
+        return ""
     is_unrelated = unmatched > _UNRELATED_UNMATCHED
     across = measure((-2, later), (-1, later + 1))
     if not is_unrelated:  # two related frames are a flash, and two unrelated ones a short shot
         across += measure((-3, later), (-1, later + 2))
-    if unmatched < _MIN_UNMATCHED or min(across, default=1) < _MIN_LASTING_FRACTION * unmatched:
+    if min(across, default=1) < _MIN_LASTING_FRACTION * unmatched:
         return ""
     around = [_measure_beside(window, pair, pair[1] if pair[1] < 0 else pair[0]) for pair in pairs]
     if unmatched - fmean([*around, _UNKNOWN_UNMATCHED, _UNKNOWN_UNMATCHED][:2]) > _MIN_RISE:
