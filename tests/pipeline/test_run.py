@@ -7,6 +7,7 @@ import sys
 import weakref
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import av
 import numpy as np
@@ -28,6 +29,7 @@ from tests.pipeline.helpers import (
 )
 from tests.scenes import procedural_image
 from vidstyle import Stylizer, stylize
+from vidstyle.pipeline.workspace.frame_store import FrameStore
 
 
 @pytest.fixture(scope="module")
@@ -98,9 +100,15 @@ def test_killed_job_resumes_from_checkpoint_with_identical_frames(
 
 def test_checkpoint_of_another_layout_is_passed_over(style: Path, tmp_path: Path) -> None:
     take, output = make_take(tmp_path / "take.mkv", 9), tmp_path / "out"
-    settings = fast_keywords(keyframe_interval=4)
-    with pytest.raises(Interrupted):
-        stylize(take, style, output, progress=Recorder(stop_after=6), **settings)
+    settings, save = fast_keywords(keyframe_interval=4), FrameStore.save_frame
+
+    def save_six(store, index, image):  # `stop_after` would leave open how many more are saved
+        if index >= 6:
+            raise Interrupted
+        save(store, index, image)
+
+    with patch.object(FrameStore, "save_frame", save_six), pytest.raises(Interrupted):
+        stylize(take, style, output, **settings)
     (checkpoint,) = tmp_path.glob("*/checkpoints/*-0000004.npz")
     np.savez(checkpoint, record="[1, 2, 3]")
     resumed = Recorder()

@@ -226,13 +226,14 @@ def test_dim_light_neither_makes_nor_hides_a_caption(kind, monkeypatch):
     for position, gain in enumerate(np.linspace(1, 0.3, 9)):
         level = {"city lights": uneven, "subtitle": 255, "caption that fades too": 255 * gain}[kind]
         frames.append(np.uint8(np.where(letters, level, gain * np.roll(scene, position, axis=1))))
-    copied, copy = {}, frame_optimizer._copy_captions
+    copied, create = {}, frame_optimizer._FrameInputs.create
 
-    def record(image, frame, mask):
-        copied[frame.analysis.source.position] = mask is not None
-        return copy(image, frame, mask)
+    def record(frame):
+        inputs = create(frame)
+        copied[frame.analysis.source.position] = inputs.captions is not None
+        return inputs
 
-    monkeypatch.setattr(frame_optimizer, "_copy_captions", record)
+    monkeypatch.setattr(frame_optimizer._FrameInputs, "create", record)
     list(Stylizer(SAMPLES / "style.jpg", frame_iterations=0, **FAST_KEYWORDS).video(frames))
     assert copied[0] == copied[8] == (kind != "city lights")
 
