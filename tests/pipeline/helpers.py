@@ -105,7 +105,7 @@ def read_fingerprint(job: Job) -> dict[str, str]:
     """Returns the fingerprint of a job's first shot, without stylizing anything."""
     prepared = prepare_job(job)
     source, _ = prepared.open_sources()
-    shots = Fingerprinter(prepared, source, {}).describe_shots(
+    shots = Fingerprinter(prepared, source).describe_shots(
         scan_looks(prepared, source, None, Progress())
     )
     return shots[0].fingerprint

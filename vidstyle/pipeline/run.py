@@ -120,6 +120,7 @@ def run_job(
         from vidstyle.device import default_torch_state
         from vidstyle.pipeline.job.job_inputs import JobInputs
         from vidstyle.pipeline.plan.approval import approve_edit
+        from vidstyle.pipeline.plan.migration import clean_up, migrate
         from vidstyle.pipeline.plan.planning import plan_job, start_afresh
         from vidstyle.pipeline.scheduler import on_local_device, stylize_on_workers
 
@@ -135,6 +136,7 @@ def run_job(
             start_afresh(job, progress)
         with workspace:
             try:
+                migrate(job, workspace, progress)
                 plan = plan_job(job, workspace, keep_workspace, progress)
                 if plan.summary and not (workers or follows_workers):
                     progress.report_reuse(plan.summary)
@@ -150,7 +152,7 @@ def run_job(
                 layout = plan.chunks.frames.layout
                 if layout.is_kept:
                     approve_edit(workspace, plan.edit, layout.is_trial)
-                if workspace.clean_up(layout) and not layout.is_kept:
+                if clean_up(workspace, layout) and not layout.is_kept:
                     logger.warning("%s stays, since it holds another job", workspace.directory)
             except UsageError as error:
                 logger.warning("the output is complete, but the workspace stays: %s", error)

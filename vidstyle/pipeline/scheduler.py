@@ -32,6 +32,7 @@ from vidstyle.pipeline.job.job_inputs import JobInputs
 from vidstyle.pipeline.job.preparation import PreparedJob, prepare_job
 from vidstyle.pipeline.job.tracked_masks import track_masks
 from vidstyle.pipeline.job.validation import check_inputs
+from vidstyle.pipeline.plan.migration import migrate
 from vidstyle.pipeline.plan.planning import plan_job, start_afresh
 from vidstyle.pipeline.segments import Segment, load_segments, split_evenly, stylize_segment
 from vidstyle.pipeline.workers.cluster import RayWorkers, connect_ray
@@ -122,6 +123,7 @@ class _Submission:
                 start_afresh(on_local_device(job), progress)
             workspace = self.lock.enter_context(Workspace(job.workspace_directory))
             self.lock.callback(lambda: workers.stop(self._tasks))
+            migrate(job, workspace, progress)
             self._scans, self._chunks, self._summary, _ = plan_job(
                 job, workspace, self._keep_workspace, progress
             )

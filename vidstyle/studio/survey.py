@@ -15,7 +15,7 @@ from vidstyle.pipeline.chunks.records import divide_into_chunks
 from vidstyle.pipeline.job.job_inputs import JobInputs
 from vidstyle.pipeline.job.preparation import prepare_job, prepare_preview
 from vidstyle.pipeline.plan.fingerprint import stays_as_filmed
-from vidstyle.pipeline.plan.migration import convert_format_2
+from vidstyle.pipeline.plan.migration import migrate
 from vidstyle.pipeline.plan.planning import lay_out
 from vidstyle.pipeline.plan.scans import scan_looks
 from vidstyle.pipeline.preview.previews import choose_frame, preview_settings
@@ -70,7 +70,9 @@ class Survey(Task):
             with workspace, suppress(CancelledError, VidstyleError):
                 self._find_shots(workspace)
                 if self.parameters.has_cuts and not self.store:
-                    _, layout, _ = lay_out(prepare_job(self.parameters.stored_job), workspace, self)
+                    job = prepare_job(self.parameters.stored_job)
+                    migrate(job, workspace, self)
+                    _, layout, _ = lay_out(job, workspace, self)
                     layout.chunks = divide_into_chunks(layout, workspace.chunk_directory, False)
                     self.store = FrameStore(workspace.directory, layout)
             if self.parameters.has_cuts and stylizes:
@@ -99,7 +101,7 @@ class Survey(Task):
         if self.parameters.shots:
             return
         job = prepare_job(self.parameters.whole_film.stored_job)
-        convert_format_2(job, workspace)
+        migrate(job, workspace, self)
         scanned = scan_looks(job, job.open_sources()[0], workspace.directory, self)
         shots = [Shot(shot.scan.frames, choose_frame(shot.scan)) for shot, _ in scanned]
         source = self.parameters.source.downscale(_THUMBNAIL_SIDE_PX)

@@ -134,9 +134,9 @@ def test_late_frame_costs_only_its_shot(film, name, clock, late):
 
 
 def write_as_1_8(film):
-    """Removes the fields from a workspace's layout that 1.8.0 did not have."""
-    manifest = json.loads((film.workspace / "job.json").read_text())
-    for name in "is_kept", "is_trial", "converted", "aliases":
+    """Gives a workspace the format of 1.8.0, and removes the fields that its layout lacked."""
+    manifest = json.loads((film.workspace / "job.json").read_text()) | {"format": 2}
+    for name in "is_kept", "is_trial", "is_new_version":
         del manifest["layout"][name]
     (film.workspace / "job.json").write_text(json.dumps(manifest))
 

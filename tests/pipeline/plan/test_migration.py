@@ -175,3 +175,15 @@ def test_workspace_of_1_8_keeps_its_cuts_while_its_input_is_unchanged(tmp_path):
     assert read_frames(workspace) == frames
     assert count(cuts=["10f"], shots=[{"at": "9f", "keep_bars": False}]) == (3, [8, 9, 10, 11])
     assert count(fresh=True, style_weight=0)[0] == 3
+
+
+@pytest.mark.parametrize("case", ["kept", "encoded"])
+def test_shot_whose_letterbox_is_now_found_differently_is_renamed_once(case, tmp_path, monkeypatch):
+    workspace = unpack(case, tmp_path, FORMATS["1.9.0"])
+    keys = Workspace(workspace).read_layout().list_keys()
+    monkeypatch.setattr("vidstyle.pipeline.plan.scans.WHOLE_IMAGE", None)  # any area is a letterbox
+    assert not run(case, tmp_path, keep_workspace=True).frames
+    assert keys.isdisjoint(Workspace(workspace).read_layout().list_keys())
+    assert not [*workspace.glob("*-2*")]  # nothing is left to convert
+    monkeypatch.setattr("vidstyle.pipeline.plan.scans.__version__", "later")
+    assert not run(case, tmp_path).frames

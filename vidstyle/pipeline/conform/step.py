@@ -124,7 +124,7 @@ def conform(
         warn_about_unmoved(job.settings, new, job.source.name)
         rows = FrameReuse(prepare_job(job), before, old, new, owners).run(scans, events)
         if old.conformed_key != new.input_key:
-            approve_edit(workspace, old._replace(conformed_key=new.input_key), is_trial=False)
+            approve_edit(workspace, old._replace(conformed_key=new.input_key))
         return ConformedEdit(rows, presets, keywords)
 
 

@@ -102,7 +102,7 @@ def read_approved_edit(workspace: Workspace) -> Edit | None:
     return None
 
 
-def approve_edit(workspace: Workspace, edit: Edit, is_trial: bool) -> None:
+def approve_edit(workspace: Workspace, edit: Edit, is_trial: bool = False) -> None:
     """Records the edit of a job that has succeeded, unless that was a trial of another range."""
     approved = read_approved_edit(workspace) if is_trial else None
     if approved is None or approved.selection == edit.selection:

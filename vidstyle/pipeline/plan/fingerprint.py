@@ -8,7 +8,7 @@ change what goes into a fingerprint is to change the workspace's format.
 import hashlib
 import re
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import cache, cached_property, partial
 from pathlib import Path
 
@@ -50,15 +50,11 @@ def hash_weights(model: str) -> str:
         return hashlib.sha256(weights.read(_HASHED_WEIGHTS_BYTES)).hexdigest()
 
 
-def _describe_model(aliases: dict[str, str], model: str) -> str:
+def describe_model(model: str) -> str:
     """Returns a digest of all weights of a model. A download is verified, and never changes."""
-    start, revisions = hash_weights(model)[:16], [revision for _, revision in HUB_MODELS.values()]
-    if model in MODELS or Path(model).parent.name in revisions:
-        return start
-    whole = hash_file(weights_file(model))[:16]
-    if aliases.get(start) == "":
-        aliases[start] = whole
-    return start if aliases.get(start) == whole else whole
+    revisions = [revision for _, revision in HUB_MODELS.values()]
+    is_download = model in MODELS or Path(model).parent.name in revisions
+    return (hash_weights(model) if is_download else hash_file(weights_file(model)))[:16]
 
 
 def stays_as_filmed(fingerprint: dict[str, str]) -> bool:
@@ -115,13 +111,16 @@ class Fingerprinter:
 
     Args:
         source: the job's input in the render format.
-        aliases: the workspace's `Layout.aliases`, which are completed.
     """
 
-    def __init__(self, job: PreparedJob, source: Source, aliases: dict[str, str]) -> None:
+    def __init__(
+        self,
+        job: PreparedJob,
+        source: Source,
+        describe_model: Callable[[str], str] = describe_model,
+    ) -> None:
         self._job = job
-        self._aliases = aliases
-        self._describe_model = cache(partial(_describe_model, aliases))
+        self._describe_model = cache(describe_model)
         self._source = source
         self._looks = job.list_looks()
         self._keeps_border = cache(partial(_keeps_border, job.paintings))
@@ -130,7 +129,6 @@ class Fingerprinter:
 
     def describe_shots(self, scanned: Sequence[tuple[ScannedShot, int]]) -> list[StoredShot]:
         """Returns the fingerprints and keys of all shots, given the result of `scan_looks`."""
-        scanned = [(self._apply_alias(shot), look) for shot, look in scanned]
         masks, mask_keys = self._describe_masks([shot for shot, _ in scanned])
         render = self._job.render_format
         shots: list[StoredShot] = []
@@ -175,11 +173,6 @@ class Fingerprinter:
             )
             repetitions[key] += 1
         return shots
-
-    def _apply_alias(self, shot: ScannedShot) -> ScannedShot:
-        if (letterbox_key := self._aliases.get(shot.unrounded_key)) is None:
-            return shot
-        return shot._replace(frames_key=shot.unrounded_key, letterbox_key=letterbox_key)
 
     def _describe_look(self, settings: Settings) -> dict[str, str]:
         """Returns the part of a fingerprint that all shots of a look share."""

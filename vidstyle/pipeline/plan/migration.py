@@ -1,10 +1,14 @@
-"""Converts the workspaces of earlier releases.
+"""Converts the workspaces of earlier releases before a job is planned.
 
-Format 2 has its cuts only in its scans, and the layout of 1.8.0 lacks a few fields.
+Format 2 has its cuts only in its scans, and some of its shots have other keys than today: their
+letterbox was found differently, or 1.8.0 has hashed unrounded times, or only the start of a model.
+Such a shot is renamed by the first job that shows it.
 
 Format 1 has one fingerprint for a whole job, and no keys. That job is rebuilt from its `job.json`,
 and its files get the names of its shots. The job that is running then reuses them like any others.
 Checkpoints are not converted, so an unfinished shot goes on from its last frame.
+
+An interrupted conversion can be repeated.
 """
 
 import ast
@@ -13,12 +17,15 @@ import json
 import logging
 import re
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import replace
 from fractions import Fraction
-from itertools import product
+from functools import partial
+from itertools import islice, product
 from pathlib import Path
-from typing import Any
+from typing import Any, Self
+
+from pydantic import BaseModel
 
 from vidstyle.config.fields import to_flag
 from vidstyle.config.recorded import OMITTED_VALUES
@@ -35,15 +42,12 @@ from vidstyle.paths import delete_file
 from vidstyle.pipeline.chunks.records import ChunkRecord, describe_chunk, name_chunk, read_records
 from vidstyle.pipeline.chunks.store import ChunkStore
 from vidstyle.pipeline.job.preparation import PreparedJob
-from vidstyle.pipeline.plan.fingerprint import hash_weights
-from vidstyle.pipeline.plan.scans import describe_input, store_cuts
+from vidstyle.pipeline.plan.approval import approve_edit, read_approved_edit
+from vidstyle.pipeline.plan.fingerprint import Fingerprinter, describe_model, hash_weights
+from vidstyle.pipeline.plan.planning import lay_out
+from vidstyle.pipeline.plan.scans import describe_input, hash_frames, scan_looks, store_cuts
 from vidstyle.pipeline.workspace.checkpoints import from_arrays
-from vidstyle.pipeline.workspace.directory import (
-    FORMAT_1_MANIFEST,
-    FORMAT_2_SCANS,
-    Workspace,
-    read_manifest,
-)
+from vidstyle.pipeline.workspace.directory import FORMAT, Workspace, read_manifest
 from vidstyle.pipeline.workspace.disk import (
     list_names,
     move_file,
@@ -53,11 +57,19 @@ from vidstyle.pipeline.workspace.disk import (
     write_text,
 )
 from vidstyle.pipeline.workspace.frame_store import FrameStore
-from vidstyle.pipeline.workspace.layout import FRAMES_NAME, Layout, make_key
+from vidstyle.pipeline.workspace.layout import FRAMES_NAME, Layout, StoredShot, make_key
+from vidstyle.pipeline.workspace.own_files import delete_own_paths, list_own_paths
+from vidstyle.progress import Progress
 from vidstyle.shots.scan import ShotScan
 
 logger = logging.getLogger(__name__)
 
+_FORMAT_1_MANIFEST = "job-1.json"
+"""Name under which a `job.json` of format 1 waits until its frames are converted."""
+_FORMAT_2_SCANS = "scans-2"
+"""Name of the directory in which the scans of format 2 wait until their cuts are converted."""
+_BACKLOG = "job-2.json"
+"""Name of the file with a workspace's `_Backlog`."""
 _CHUNK_NAME = "[0-9]{7}-[0-9]{7}"
 """Pattern of the name of a chunk in format 1: the indices of its first and its last frame."""
 _FRAME_KEYWORDS = """seed size start end cuts fps preserve_skin optimizer iterations
@@ -91,106 +103,238 @@ _MANIFEST_ERRORS = (
 """The errors that invalid values in a manifest cause. A stranger can have written the manifest."""
 
 
-def migrate(
-    job: PreparedJob, workspace: Workspace, lay_out: Callable[[PreparedJob], Layout]
-) -> None:
+class _Backlog(BaseModel):
+    """The files of earlier formats that no job has claimed yet."""
+
+    keys: set[str] = set()
+    """The keys of the shots and tracked masks of format 2."""
+    letterboxes: dict[str, str] = {}
+    """A digest of a shot's frames in format 2 → the digest of the letterbox that was found then."""
+    models: dict[str, str] = {}
+    """The digest by which 1.8.0 has named a model → today's digest, or "" until that is known."""
+    spared: set[str] = set()
+    """The keys and chunk names that were converted from format 1. Other jobs leave their files."""
+
+    @classmethod
+    def read(cls, workspace: Workspace) -> Self:
+        with suppress(ValueError):
+            return cls.model_validate_json(read_file(workspace.directory / _BACKLOG))
+        return cls()
+
+    def write(self, workspace: Workspace) -> None:
+        if self.keys or self.spared:
+            return write_text(workspace.directory / _BACKLOG, self.model_dump_json())
+        _delete_parts(workspace, _BACKLOG, _FORMAT_2_SCANS)
+
+
+def migrate(job: PreparedJob, workspace: Workspace, progress: Progress) -> None:
     """Converts the files of earlier formats in a locked workspace, if there are any.
 
-    The old job's input, styles and masks must be among the files of `job`. Otherwise, the old files
-    stay as they are for a later job. An interrupted conversion can be repeated.
-
-    Args:
-        lay_out: returns the layout of a job, without chunks.
+    Files whose input, styles or masks are not among those of `job` stay for a later job.
     """
-    manifest_file = workspace.directory / FORMAT_1_MANIFEST
-    earlier = convert_format_2(job, workspace)
-    if not manifest_file.exists():
-        return
-    records = read_records(workspace.chunk_directory, _CHUNK_NAME)
-    saved = next((record.settings for record in records.values()), {}) | read_manifest(
-        manifest_file
-    )
-    layout = None
-    with suppress(*_MANIFEST_ERRORS):
-        old_job = _rebuild_job(job, saved, workspace.directory)
-        layout = lay_out(old_job) if old_job else None
-    if layout is None or old_job is None:
-        logger.warning(
-            "%s: the frames of vidstyle 1.7.0 belong to another input, style, mask or painting, "
-            "and stay until you run their command once, or pass --fresh",
-            workspace.directory,
-        )
-        return
-    layout.versions = earlier.versions | {shot.key: "format 1" for shot in layout.shots}
-    layout.is_kept = earlier.is_kept
-    workspace.write_layout(layout)
-    store = FrameStore(workspace.directory, layout)
     with translate_disk_errors(workspace.directory):
-        _convert_shots(store)
-        for name, record in records.items():
-            first, last = map(int, name.split("-"))
-            _convert_chunk(old_job, store, range(first, last + 1), name, record)
-        others = earlier.list_names() - layout.list_names()
-        layout.converted = frozenset(workspace.list_work() - others)
-        workspace.write_layout(layout)
-        delete_file(manifest_file)
+        _convert_manifest(workspace)
+        if (backlog := _Backlog.read(workspace)).keys:
+            _convert_cuts(job, workspace)
+            _convert_keys(job, workspace, backlog, progress)
+        if (workspace.directory / _FORMAT_1_MANIFEST).exists():
+            _convert_format_1(job, workspace, backlog, progress)
 
 
-def convert_format_2(job: PreparedJob, workspace: Workspace) -> Layout:
-    """Converts a locked workspace's layout, which it returns, and the cuts of a job's input."""
-    layout, directory = _complete_layout(workspace), workspace.directory / FORMAT_2_SCANS
-    names, cuts = set(list_names(directory)), job.settings.cuts
+def clean_up(workspace: Workspace, layout: Layout) -> bool:
+    """Returns `Workspace.clean_up`, which must spare the frames of format 1 for their command."""
+    if (workspace.directory / _FORMAT_1_MANIFEST).exists():
+        return True
+    if (backlog := _Backlog.read(workspace)).spared:
+        backlog.spared &= workspace.list_work() - layout.list_names()
+        with translate_disk_errors(workspace.directory):
+            backlog.write(workspace)
+    return workspace.clean_up(layout, backlog.spared)
+
+
+def _delete_parts(workspace: Workspace, *names: str) -> None:
+    """Deletes some files and directories at the top of a workspace."""
+    root = workspace.directory
+    delete_own_paths(root, lambda path: path.relative_to(root).parts[0] in names)
+
+
+def _convert_manifest(workspace: Workspace) -> None:
+    """Gives a workspace a `job.json` of today's format, and saves what only the old one has."""
+    directory, manifest = workspace.directory, read_manifest(workspace.manifest_file)
+    if manifest.get("format") == FORMAT:
+        return
+    layout = workspace.read_layout()
+    if "format" in manifest:
+        for file in [*directory.glob("scans/*.npz")]:
+            move_file(file, directory / _FORMAT_2_SCANS / file.name)
+        _create_backlog(workspace, manifest.get("layout"), layout.shots).write(workspace)
+    else:
+        write_text(directory / _FORMAT_1_MANIFEST, json.dumps(manifest))
+    if "is_kept" not in layout.model_fields_set:
+        # Only `--keep-workspace` has left the frames of an encoded chunk.
+        saved = set(list_names(directory / "frames"))
+        for name, record in read_records(workspace.chunk_directory).items():
+            pieces = [(f"{key}-", positions) for key, positions in record.list_pieces()]
+            if re.fullmatch(_CHUNK_NAME, name):
+                pieces = [("", range(int(name[:7]), int(name[8:]) + 1))]
+            names = (f"{key}{position:07}.png" for key, part in pieces for position in part)
+            layout.is_kept |= all(map(saved.__contains__, names))
+    workspace.write_layout(layout)
+
+
+# Format 2 ---------------------------------------------------------------------------------------
+
+
+def _create_backlog(workspace: Workspace, stored: Any, shots: list[StoredShot]) -> _Backlog:
+    """Returns the backlog of a workspace of format 2, given its layout as JSON and its shots."""
+    backlog = _Backlog(keys=_list_keys(workspace))
+    for file in workspace.directory.glob(f"{_FORMAT_2_SCANS}/[!.]*.npz"):  # of earlier jobs too
+        with suppress(*_MANIFEST_ERRORS):
+            _, digest, letterbox, *_ = json.loads(str(read_arrays(file, "ignoring it")["record"]))
+            backlog.letterboxes[str(digest)] = str(letterbox)
+    for values in (shot.fingerprint for shot in shots):
+        backlog.letterboxes[values.get(FRAMES_NAME, "")] = values.get("letterbox", "")
+        backlog.models[values.get("--model", "")] = ""
+    with suppress(*_MANIFEST_ERRORS):  # 1.9.0 has listed the digests and names of its predecessors
+        listed = _Backlog(models=stored["aliases"], spared=stored["converted"])
+        backlog.letterboxes |= listed.models
+        backlog.models, backlog.spared = listed.models, listed.spared
+    return backlog
+
+
+def _list_keys(workspace: Workspace) -> set[str]:
+    """Returns the keys of all shots and tracked masks that have files, or are part of a chunk."""
+    records = read_records(workspace.chunk_directory).values()
+    names = {key for record in records for key, _ in record.list_pieces()}
+    names |= workspace.list_work() | workspace.list_replaced()
+    return {name for name in names if "-" not in name}
+
+
+def _convert_cuts(job: PreparedJob, workspace: Workspace) -> None:
+    """Stores the cuts of the scans of a job's input, and deletes those scans.
+
+    Only the key of a scan tells its input and its named cuts, so the likely keys are tried.
+    """
+    names, cuts = set(list_names(workspace.directory / _FORMAT_2_SCANS)), job.settings.cuts
     if not names or "none" in cuts or (source := job.open_sources()[0]).info.frames == 1:
-        return layout
+        return
     # The user may have added cuts at the end, or one anywhere, and may have chosen a range.
     earlier = [cuts[:n] + rest for n in range(len(cuts))[::-1] for rest in ((), cuts[n + 1 :])]
     ranges: list[dict[str, None]] = [{}, {"start": None, "end": None}]
-    for version, kept, selection in product(_SCAN_VERSIONS, [cuts, *earlier], ranges):
+    for kept, selection in product([cuts, *earlier], ranges):
         old_job = job.override(cuts=kept, **selection)
         description = describe_input(job, source, old_job.settings)
-        for method in product([True, False], repeat=3):
+        for version, method in product(_SCAN_VERSIONS, product([True, False], repeat=3)):
             key = make_key([*description, method, *version])
             if f"{key}-{0:07}.npz" in names:
                 _convert_scans(old_job, workspace, key)
-    return layout
 
 
 def _convert_scans(job: PreparedJob, workspace: Workspace, key: str) -> None:
     """Stores the cuts of a job's complete scans of format 2, and deletes the scans."""
-    source, directory, starts = job.open_source(), workspace.directory / FORMAT_2_SCANS, [0]
+    source, directory, starts = job.open_source(), workspace.directory / _FORMAT_2_SCANS, [0]
     with suppress(*_MANIFEST_ERRORS, IndexError):
         while arrays := read_arrays(directory / f"{key}-{starts[-1]:07}.npz", "ignoring it"):
             scan = ShotScan(*from_arrays(list[Any], arrays)[0])
             starts.append(starts[-1] + max(len(scan.illumination_gain), 1))
     if starts.pop() == source.info.frames:
         store_cuts(job, source, workspace.directory, starts)
-    with translate_disk_errors(directory):
-        for file in directory.glob(f"{key}-*.npz"):
-            delete_file(file)
+    for file in directory.glob(f"{key}-*.npz"):
+        delete_file(file)
 
 
-def _complete_layout(workspace: Workspace) -> Layout:
-    """Returns a workspace's layout, after adding what earlier releases have not recorded."""
-    layout = workspace.read_layout()
-    if "aliases" not in layout.model_fields_set:
-        for values in (shot.fingerprint for shot in layout.shots):
-            layout.aliases[values.get("--model", "")] = ""
-            layout.aliases[values.get(FRAMES_NAME, "")] = values.get("letterbox", "")
-        for file in workspace.directory.glob(f"{FORMAT_2_SCANS}/[!.]*.npz"):  # of earlier jobs too
-            with suppress(*_MANIFEST_ERRORS):
-                _, digest, letterbox = json.loads(str(read_arrays(file, "ignoring it")["record"]))
-                layout.aliases[str(digest)] = str(letterbox)
-    elif not (workspace.directory / FORMAT_1_MANIFEST).exists():
-        return layout
-    # Only `--keep-workspace` has left the frames of an encoded chunk.
-    saved = set(list_names(workspace.directory / "frames"))
+def _convert_keys(
+    job: PreparedJob, workspace: Workspace, backlog: _Backlog, progress: Progress
+) -> None:
+    """Gives the job's shots of format 2 today's keys, and removes them from the backlog."""
+
+    def describe_old_model(model: str) -> str:
+        start, whole = hash_weights(model)[:16], describe_model(model)
+        if backlog.models.get(start) == "":
+            backlog.models[start] = whole
+        return start if backlog.models.get(start) == whole else whole
+
+    source, _ = job.open_sources()
+    scanned, old_scans = scan_looks(job, source, workspace.directory, progress), []
+    with closing(source.digested_frames()) as frames:
+        for shot, look in scanned:
+            progress.stage(f"converting frame {source.numbers[shot.scan.first]}")
+            digests = [digest for _, digest in islice(frames, len(shot.scan.frames))]
+            times = [source.times[i] - source.times[shot.scan.first] for i in shot.scan.frames]
+            unrounded = hash_frames(source, digests, times)
+            key = unrounded if unrounded in backlog.letterboxes else shot.frames_key
+            letterbox = backlog.letterboxes.get(key, shot.letterbox_key)
+            old_scans.append((shot._replace(frames_key=key, letterbox_key=letterbox), look))
+    old = Layout(shots=Fingerprinter(job, source, describe_old_model).describe_shots(old_scans))
+    new = Layout(shots=Fingerprinter(job, source).describe_shots(scanned))
+    job.stamps.check_all()
+    renamed: dict[str, str] = {}
+    unclaimed = backlog.keys - new.list_keys()
+    for before, after in zip(old.shots, new.shots, strict=True):
+        keys = zip([before.key, *before.mask_keys], [after.key, *after.mask_keys], strict=True)
+        renamed |= {
+            key: other for key, other in keys if key in unclaimed and other not in backlog.keys
+        }
+        if before.key in renamed:
+            names = before.fingerprint.keys() & after.fingerprint.keys()
+            renamed |= {before.fingerprint[name]: after.fingerprint[name] for name in names}
+    if renamed:
+        _replace_digests(workspace, renamed)
+    backlog.spared = {renamed.get(name, name) for name in backlog.spared}
+    backlog.keys = unclaimed & _list_keys(workspace)
+    backlog.write(workspace)
+
+
+def _replace_digests(workspace: Workspace, renamed: dict[str, str]) -> None:
+    """Replaces digests in the names of a workspace's files, and in the records that name those."""
+    root = workspace.directory
+    translate = partial(re.sub, r"\b[0-9a-f]{16}\b", lambda match: renamed.get(match[0], match[0]))
+    for file in list_own_paths(root):
+        if (target := root / translate(str(file.relative_to(root)))) != file:
+            move_file(file, target)
     for name, record in read_records(workspace.chunk_directory).items():
-        pieces = [(f"{key}-", positions) for key, positions in record.list_pieces()]
-        if re.fullmatch(_CHUNK_NAME, name):
-            pieces = [("", range(int(name[:7]), int(name[8:]) + 1))]
-        layout.is_kept |= all(f"{key}{n:07}.png" in saved for key, part in pieces for n in part)
+        settings = json.loads(translate(json.dumps(record.settings)))
+        text = record._replace(settings=settings).to_json()
+        write_text(workspace.chunk_directory / f"{name}.json", text)
+    write_text(workspace.manifest_file, translate(read_file(workspace.manifest_file).decode()))
+    if edit := read_approved_edit(workspace):
+        approve_edit(workspace, edit._replace(shots_json=translate(edit.shots_json)))
+
+
+# Format 1 ---------------------------------------------------------------------------------------
+
+
+def _convert_format_1(
+    job: PreparedJob, workspace: Workspace, backlog: _Backlog, progress: Progress
+) -> None:
+    """Gives all files of format 1 the names of their shots, or warns that `job` is another."""
+    earlier, directory = workspace.read_layout(), workspace.directory
+    records = read_records(workspace.chunk_directory, _CHUNK_NAME)
+    saved = next((record.settings for record in records.values()), {})
+    saved = saved | read_manifest(directory / _FORMAT_1_MANIFEST)
+    layout = None
+    with suppress(*_MANIFEST_ERRORS):
+        old_job = _rebuild_job(job, saved, directory)
+        layout = lay_out(old_job, workspace, progress)[1] if old_job else None
+    if layout is None or old_job is None:
+        logger.warning(
+            "%s: the frames of vidstyle 1.7.0 belong to another input, style, mask or painting, "
+            "and stay until you run their command once, or pass --fresh",
+            directory,
+        )
+        return
+    layout.versions = earlier.versions | {shot.key: "format 1" for shot in layout.shots}
+    layout.is_kept = earlier.is_kept
     workspace.write_layout(layout)
-    return layout
+    store = FrameStore(directory, layout)
+    _convert_shots(store)
+    for name, record in records.items():
+        first, last = map(int, name.split("-"))
+        _convert_chunk(old_job, store, range(first, last + 1), name, record)
+    backlog.spared = workspace.list_work() - (earlier.list_names() - layout.list_names())
+    backlog.write(workspace)
+    delete_file(directory / _FORMAT_1_MANIFEST)
+    _delete_parts(workspace, "paintings")
 
 
 def _rebuild_job(job: PreparedJob, saved: dict[str, Any], directory: Path) -> PreparedJob | None:

@@ -17,7 +17,6 @@ from vidstyle.pipeline.job.preparation import PreparedJob
 from vidstyle.pipeline.job.tracked_masks import track_masks
 from vidstyle.pipeline.plan.approval import Edit, describe_edit, read_approved_edit
 from vidstyle.pipeline.plan.fingerprint import Fingerprinter, stays_as_filmed
-from vidstyle.pipeline.plan.migration import migrate
 from vidstyle.pipeline.plan.scans import make_scan_key, scan_looks
 from vidstyle.pipeline.workspace.directory import Workspace
 from vidstyle.pipeline.workspace.disk import list_names, translate_disk_errors
@@ -41,7 +40,7 @@ class Plan(NamedTuple):
 
 
 def plan_job(job: PreparedJob, workspace: Workspace, keep_frames: bool, progress: Progress) -> Plan:
-    """Scans a job's input, and records the job's layout in the locked workspace.
+    """Scans a job's input, and records the job's layout in a locked workspace of today's format.
 
     Nothing is deleted but damaged files, and this same job's frames that are encoded.
 
@@ -51,7 +50,6 @@ def plan_job(job: PreparedJob, workspace: Workspace, keep_frames: bool, progress
     Raises:
         UsageError: two entries of `shots` name one shot.
     """
-    migrate(job, workspace, lambda old_job: lay_out(old_job, workspace, progress)[1])
     earlier = workspace.read_layout()
     scans, layout, edit = lay_out(job, workspace, progress)
     layout.is_kept = keep_frames = keep_frames or earlier.is_kept
@@ -61,7 +59,6 @@ def plan_job(job: PreparedJob, workspace: Workspace, keep_frames: bool, progress
         layout.is_trial = earlier.is_trial or has_other_frames or (keep_frames and not is_revision)
     directory, is_single = workspace.chunk_directory, output_kind(job.output) == "image"
     layout.chunks = divide_into_chunks(layout, directory, is_single)
-    layout.converted = earlier.converted - layout.list_names()
     store = FrameStore(workspace.directory, layout)
 
     # A job with a mistyped flag must not use up the frames with which the right job would resume.
@@ -69,7 +66,7 @@ def plan_job(job: PreparedJob, workspace: Workspace, keep_frames: bool, progress
     layout.command = make_key([dict(job.settings), layout.encoding, keep_frames])
     if saved_names and layout.command != earlier.command and not keep_frames:
         checkpoints = store.find_checkpoints(range(layout.shots[-1].frames.stop))
-        layout.protected = frozenset(store.saved_frames().union(checkpoints))
+        layout.protected = store.saved_frames().union(checkpoints)
         layout.command = earlier.command
     begun = {name[:16] for name in saved_names} | workspace.list_replaced()
     layout.versions = {key: value for key, value in earlier.versions.items() if key in begun}
@@ -112,15 +109,13 @@ def lay_out(
     The job's shots that a later version has replaced are brought back.
     """
     source, output_source = job.open_sources()
-    aliases = workspace.read_layout().aliases
-    fingerprinter = Fingerprinter(job, source, aliases)  # a download may fail, so it is first
+    fingerprinter = Fingerprinter(job, source)  # a download may fail, so it is first
     scanned = scan_looks(job, source, workspace.directory, progress)
     kinds = {list_scan_settings(look.settings): look.settings for look in job.list_looks()}
     layout = Layout(
         shots=fingerprinter.describe_shots(scanned),
         scan_keys=[make_scan_key(job, source, settings) for settings in kinds.values()],
         encoding=describe_encoding(job, output_source),
-        aliases=aliases,
     )
     job.stamps.check_all()
     workspace.restore(layout.list_keys())

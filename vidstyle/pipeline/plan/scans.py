@@ -40,8 +40,6 @@ class ScannedShot(NamedTuple):
     """Digest of the decoded frames, and of their times since the start of the shot."""
     letterbox_key: str
     """Digest of each frame's letterbox, which can depend on the frames around the shot."""
-    unrounded_key: str
-    """`frames_key` with the times as the input has them, for `Layout.aliases`."""
     cells: ImageUint8
     """Each frame's `Frame.cells`, (T, C)."""
 
@@ -94,6 +92,13 @@ def _list_digests(job: PreparedJob, source: Source) -> list[str]:
     return [*map(job.stamps.find_digest, dict.fromkeys(source.input_files))]
 
 
+def hash_frames(source: Source, digests: Iterable[bytes], times: Iterable[Fraction]) -> str:
+    """Returns `ScannedShot.frames_key`, given each frame's digest and its time in the shot."""
+    texts = (f"{time} {source.info.kind == 'image'};".encode() for time in times)
+    data = b"".join(digest + text for digest, text in zip(digests, texts, strict=True))
+    return hashlib.sha256(data).hexdigest()[:16]
+
+
 def store_cuts(job: PreparedJob, source: Source, directory: Path, starts: list[int]) -> None:
     """Records in a workspace the index of the first frame of each of a job's shots."""
     named = cut_numbers(source.input_times, job.settings)
@@ -144,15 +149,8 @@ def scan_shots(
         result = scan_shot(map(record, frames), settings)
         pixels = [*map(digests.pop, result.frames)]
         times = [source.times[index] - source.times[start] for index in result.frames]
-
-        def hash_frames(times: Iterable[Fraction]) -> str:
-            texts = (f"{time} {info.kind == 'image'};".encode() for time in times)
-            data = b"".join(digest + text for digest, text in zip(pixels, texts, strict=True))
-            return hashlib.sha256(data).hexdigest()[:16]
-
-        key = hash_frames(snap_to_frame_rate(times, find_rate()))
-        letterbox = make_key(areas) if any(areas) else ""
-        return ScannedShot(result, key, letterbox, hash_frames(times), np.array(cells))
+        key = hash_frames(source, pixels, snap_to_frame_rate(times, find_rate()))
+        return ScannedShot(result, key, make_key(areas) if any(areas) else "", np.array(cells))
 
     # Cuts depend on the frames before them, so a missing scan needs the video from its start.
     shots = split_shots(read_frames(), runs_ahead=True)

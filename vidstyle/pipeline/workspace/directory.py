@@ -35,7 +35,7 @@ import os
 import platform
 import re
 import shutil
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Self
@@ -55,17 +55,12 @@ from vidstyle.pipeline.workspace.disk import (
 )
 from vidstyle.pipeline.workspace.layout import DETECTOR_NAME, Layout
 from vidstyle.pipeline.workspace.own_files import delete_own_paths, list_own_paths
-from vidstyle.pipeline.workspace.stored_cuts import CUTS_NAME
 
 FORMAT = 3
 """Version of the files' names and contents, which is independent of vidstyle's version.
 `pipeline.plan.migration` converts earlier formats."""
 VERSION_KEY = "version of vidstyle"
 """Name under which `job.json` holds the version of vidstyle that has written the file."""
-FORMAT_1_MANIFEST = "job-1.json"
-"""Name under which a `job.json` of format 1 waits until its frames are converted."""
-FORMAT_2_SCANS = "scans-2"
-"""Name of the directory in which the scans of format 2 wait until their cuts are converted."""
 _REPLACED = "replaced"
 """Name of the directory with the files of replaced shots."""
 _SHOT_DIRECTORIES = "frames", "proofs", "checkpoints", "splits", "gaps", "masks"
@@ -106,7 +101,7 @@ class Workspace:
         self.chunk_directory = directory / "chunks"
         self.move_marker = self.chunk_directory / "moving"
         self.edit_file = directory / "edit.npz"
-        self._manifest_file = directory / "job.json"
+        self.manifest_file = directory / "job.json"
         self._owner_file = directory / "owner"
         self._lock_file = directory / "lock"
         self._lock = FileLock(self._lock_file, timeout=0)
@@ -159,7 +154,7 @@ class Workspace:
         if all(re.fullmatch(_UNCLAIMED_PATTERN, path.name) and not path.is_dir() for path in paths):
             return is_lock_empty or read_file(self._lock_file)[:1].isdigit()
         has_owner = re.fullmatch(_OWNER_PATTERN, read_file(self._owner_file)) is not None
-        return has_owner or VERSION_KEY.encode() in read_file(self._manifest_file)
+        return has_owner or VERSION_KEY.encode() in read_file(self.manifest_file)
 
     def list_paths(self) -> list[Path]:
         """Returns the existing files and directories of the workspace, which no job may read."""
@@ -168,44 +163,39 @@ class Workspace:
         return []
 
     def _prepare(self) -> None:
-        """Gives the locked workspace a manifest of the current format. Refuses a later format."""
-        saved = read_manifest(self._manifest_file)
-        if saved.get("format") == FORMAT:
-            return
-        if saved.get("format") == 2:
-            with suppress(FileNotFoundError):
-                (self.directory / "scans").rename(self.directory / FORMAT_2_SCANS)
-            upgraded = saved | {"format": FORMAT, VERSION_KEY: __version__}
-            return write_text(self._manifest_file, json.dumps(upgraded))
-        if "format" in saved:
+        """Gives a new workspace its manifest, and refuses a later format."""
+        saved = read_manifest(self.manifest_file)
+        if saved.get("format", FORMAT) not in range(FORMAT + 1):
             raise UsageError(
                 f"{self.directory}: has the format of vidstyle {saved.get(VERSION_KEY)}; "
                 "upgrade to that version, or use --fresh to delete the frames"
             )
-        if saved:
-            write_text(self.directory / FORMAT_1_MANIFEST, json.dumps(saved))
-        else:  # remains of an interrupted deletion
-            delete_own_paths(self.directory, self._is_content)
-        self.write_layout(Layout())
+        if not saved:
+            delete_own_paths(self.directory, self._is_content)  # of an interrupted deletion
+            self.write_layout(Layout())
 
     def read_layout(self) -> Layout:
         """Returns the layout of the latest job, or an empty one if that is missing or invalid."""
         with suppress(ValidationError):
-            return Layout.model_validate(read_manifest(self._manifest_file).get("layout"))
+            return Layout.model_validate(read_manifest(self.manifest_file).get("layout"))
         return Layout()
 
     def has_used_dinov2(self) -> bool:
         """Returns whether the latest job has found people with DINOv2. Needs no lock."""
         self.check_ownership()
         fingerprints = [shot.fingerprint for shot in self.read_layout().shots]
-        fingerprints.append(read_manifest(self._manifest_file))  # the only one of format 1
+        fingerprints.append(read_manifest(self.manifest_file))  # the only one of format 1
         return any(values.get(DETECTOR_NAME) == "dinov2" for values in fingerprints)
 
     def write_layout(self, layout: Layout) -> None:
         """Saves a job's layout, for the job's workers and for the next job."""
-        manifest = {"format": FORMAT, VERSION_KEY: __version__, "layout": layout.model_dump()}
+        manifest = {
+            "format": FORMAT,
+            VERSION_KEY: __version__,
+            "layout": layout.model_dump(mode="json"),
+        }
         with translate_disk_errors(self.directory):
-            write_text(self._manifest_file, json.dumps(manifest))
+            write_text(self.manifest_file, json.dumps(manifest))
 
     def check_windows_limit(self) -> None:
         """Raises UsageError if a path in the workspace would be too long for Windows."""
@@ -221,23 +211,25 @@ class Workspace:
         names = (name for part in _WORK_DIRECTORIES for name in list_names(self.directory / part))
         return {match[0] for match in map(_NAME_START.match, names) if match}
 
-    def clean_up(self, layout: Layout) -> bool:
+    def clean_up(self, layout: Layout, spared: Collection[str] = ()) -> bool:
         """Deletes what the locked workspace no longer needs once the job of a layout has succeeded.
+
+        Args:
+            spared: keys and chunk names whose files stay, although they are not the job's.
 
         Returns:
             Whether the workspace stays.
         """
-        if layout.is_trial or (self.directory / FORMAT_1_MANIFEST).exists():
+        if layout.is_trial:
             return True
-        names = layout.converted | (layout.list_names() if layout.is_kept else set())
+        names = {*spared, *(layout.list_names() if layout.is_kept else ())}
         if not names:
             self.remove()
             return False
 
         def is_outdated(path: Path) -> bool:
             part, key = self._identify(path)
-            is_lasting = part in ("job.json", "edit.npz", CUTS_NAME, FORMAT_2_SCANS, _REPLACED)
-            return self._is_content(path) and not is_lasting and key not in names
+            return part in (*_SHOT_DIRECTORIES, "scans", "chunks") and key not in names
 
         self.check_ownership()  # hours may have passed since the last check
         if layout.is_kept:
@@ -298,7 +290,7 @@ class Workspace:
         """Deletes the locked workspace, except for files that a user has put there."""
         self.check_ownership()  # hours may have passed since the last check
         # The manifest goes first, so that the remains of an interrupted deletion are not reused.
-        delete_spent_file(self._manifest_file)
+        delete_spent_file(self.manifest_file)
         # The file `owner` goes last, so that such remains are still recognised as a workspace.
         delete_own_paths(self.directory, self._is_content, delete_spent_file)
         remaining = {path.name.removeprefix("._") for path in self.directory.glob("*")}

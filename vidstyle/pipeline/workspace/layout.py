@@ -3,9 +3,9 @@
 import hashlib
 import json
 from itertools import pairwise
-from typing import Annotated, Any
+from typing import Annotated
 
-from pydantic import BaseModel, Field, field_serializer
+from pydantic import BaseModel, Field
 
 type Key = Annotated[str, Field(pattern="^[0-9a-f]{16}$")]
 """A result of `make_key`, which is safe as a part of a file name."""
@@ -66,7 +66,7 @@ class Layout(BaseModel):
     """The settings of encoding that all chunks share, by name."""
     command: str = ""
     """Digest of the settings of the job that may delete all saved frames once they are encoded."""
-    protected: frozenset[int] = frozenset()
+    protected: set[int] = set()
     """Indices of the frames and checkpoints that another job has saved, and may still need."""
     versions: dict[str, str] = {}
     """Key of a shot, also of an earlier job → the version of vidstyle that has begun the shot."""
@@ -76,15 +76,6 @@ class Layout(BaseModel):
     """Whether the job covers a range, in a workspace that is kept or holds other frames."""
     is_new_version: bool = False
     """Whether the job stylizes any frame. Its success then frees the shots that were replaced."""
-    converted: frozenset[str] = frozenset()
-    """The keys and chunk names of the files of format 1 that no job has reused yet."""
-    aliases: dict[str, str] = {}
-    """The digests under which 1.8.0 has stored shots. That of frames maps to their letterbox's.
-    That of the start of some weights maps to the digest of their whole file, once that is known."""
-
-    @field_serializer("protected", "converted")
-    def _sort(self, items: frozenset[Any]) -> list[Any]:
-        return sorted(items)
 
     def list_frame_digests(self) -> list[str | None]:
         """Returns the digest of the input frames of each shot."""

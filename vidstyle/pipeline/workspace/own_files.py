@@ -9,7 +9,7 @@ from pathlib import Path
 from vidstyle.paths import delete_file, walk_tree
 
 _OWN_PATH = re.compile(
-    r"""job(-1)?\.json|(edit|cuts)\.npz|owner|lock|scans(-2)?|paintings|chunks|replaced
+    r"""job(-[12])?\.json|(edit|cuts)\.npz|owner|lock|scans(-2)?|paintings|chunks|replaced
     |scans(-2)?/([0-9a-f]{16}-)?\d{7}\.npz
     |(replaced/)?(frames|proofs|checkpoints|splits|gaps|masks
         |frames/([0-9a-f]{16}-)?\d{7}\.png|proofs/[0-9a-f]{16}-\d{7}\.jpg

@@ -10,7 +10,7 @@ import numpy as np
 from vidstyle.pipeline.workspace.checkpoints import from_arrays, to_arrays
 from vidstyle.pipeline.workspace.disk import read_arrays, write_arrays
 
-CUTS_NAME = "cuts.npz"
+_CUTS_NAME = "cuts.npz"
 """Name of the file with all records, oldest first."""
 
 
@@ -43,11 +43,11 @@ def find_cuts(
 
 def add_cuts(directory: Path, record: StoredCuts) -> None:
     """Adds a search to those of a locked workspace."""
-    write_arrays(directory / CUTS_NAME, to_arrays((*_read_records(directory), record)))
+    write_arrays(directory / _CUTS_NAME, to_arrays((*_read_records(directory), record)))
 
 
 def _read_records(directory: Path) -> list[StoredCuts]:
     with suppress(ValueError, KeyError, TypeError, AttributeError):
-        arrays = read_arrays(directory / CUTS_NAME, "searching for cuts again")
+        arrays = read_arrays(directory / _CUTS_NAME, "searching for cuts again")
         return from_arrays(list[StoredCuts], arrays) or []
     return []
