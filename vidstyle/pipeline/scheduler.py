@@ -31,12 +31,11 @@ from vidstyle.pipeline.job.description import Job
 from vidstyle.pipeline.job.job_inputs import JobInputs
 from vidstyle.pipeline.job.preparation import PreparedJob, prepare_job
 from vidstyle.pipeline.job.tracked_masks import track_masks
-from vidstyle.pipeline.job.validation import check_inputs
+from vidstyle.pipeline.job.validation import check_inputs, uses_cluster
 from vidstyle.pipeline.plan.migration import migrate
 from vidstyle.pipeline.plan.planning import plan_job, start_afresh
 from vidstyle.pipeline.segments import Segment, load_segments, split_evenly, stylize_segment
 from vidstyle.pipeline.workers.cluster import RayWorkers, connect_ray
-from vidstyle.pipeline.workers.interface import Workers, uses_cluster
 from vidstyle.pipeline.workers.local import LocalWorkers
 from vidstyle.pipeline.workspace.directory import Workspace
 from vidstyle.pipeline.workspace.frame_store import FrameStore
@@ -45,22 +44,17 @@ from vidstyle.shots.scan import ShotScan
 
 logger = logging.getLogger(__name__)
 
+type Workers = LocalWorkers | RayWorkers
+"""Runs `count` tasks at once in other processes, each with `threads` threads."""
 
 _MAX_LOCKED_JOBS = 128
 """Largest number of jobs of a batch that are submitted at once. Each job's lock is an open file,
 and macOS allows a process 256 open files."""
-_WORKER_BASE_BYTES = 1.4e9
-"""Peak memory of a worker, in bytes, without the part that grows with the frames."""
-_VIDEO_BYTES_PER_PIXEL = 900
-"""Peak memory of a worker, in bytes per pixel of a video's render size."""
-_PHOTO_BYTES_PER_PIXEL = 200
-"""Peak memory of a worker, in bytes per pixel of a photo."""
-_WORKER_GPU_BASE_BYTES = 1.5e9
-"""Estimated peak GPU memory of a worker, in bytes, without the part that grows with the frames."""
-_VIDEO_GPU_BYTES_PER_PIXEL = 1000
-"""Estimated peak GPU memory of a worker, in bytes per pixel of a video's render size."""
-_PHOTO_GPU_BYTES_PER_PIXEL = 200
-"""Estimated peak GPU memory of a worker, in bytes per pixel of a photo."""
+_WORKER_BASE_BYTES = 1.5e9
+"""Peak main memory of a worker, in bytes, without the part that grows with the frames. The peak GPU
+memory is estimated to be the same."""
+_VIDEO_BYTES_PER_PIXEL, _PHOTO_BYTES_PER_PIXEL = 1000, 200
+"""Further memory of a worker, in bytes per pixel of a video's render size, and of a photo."""
 
 
 class _WorkOrder(NamedTuple):
@@ -89,8 +83,8 @@ class _Submission:
         self.lock = ExitStack()
         """Holds the workspace lock. Closing the stack stops the tasks, then releases the lock."""
         self.frame_count = self.reused_count = 0
-        self.worker_bytes, self.gpu_bytes = _WORKER_BASE_BYTES, _WORKER_GPU_BASE_BYTES
-        """The peak main memory and GPU memory of a worker that stylizes the job, in bytes."""
+        self.worker_bytes = _WORKER_BASE_BYTES
+        """The peak memory of a worker that stylizes the job, in bytes."""
         self._scans: list[ShotScan] = []
         self._tasks: set[Future[list[str]]] = set()
         """The tasks that have not ended."""
@@ -105,13 +99,8 @@ class _Submission:
             self.error = error
             return
         self.frame_count = info.frames
-        pixels, is_photo = math.prod(self._order.job.render_format.size), info.kind == "image"
-        self.worker_bytes += pixels * (
-            _PHOTO_BYTES_PER_PIXEL if is_photo else _VIDEO_BYTES_PER_PIXEL
-        )
-        self.gpu_bytes += pixels * (
-            _PHOTO_GPU_BYTES_PER_PIXEL if is_photo else _VIDEO_GPU_BYTES_PER_PIXEL
-        )
+        pixel_bytes = _PHOTO_BYTES_PER_PIXEL if info.kind == "image" else _VIDEO_BYTES_PER_PIXEL
+        self.worker_bytes += pixel_bytes * math.prod(self._order.job.render_format.size)
 
     def plan(self, workers: Workers, progress: Progress) -> None:
         """Locks the workspace, plans the job and sets `reused_count`, unless that is done."""
@@ -232,10 +221,7 @@ def stylize_on_workers(
             workers = RayWorkers(stack.enter_context(connect_ray()), count, device)
         else:
             worker_bytes = max(submission.worker_bytes for submission in submissions)
-            gpu_bytes = max(submission.gpu_bytes for submission in submissions)
-            workers = stack.enter_context(
-                closing(LocalWorkers(count, device, worker_bytes, gpu_bytes))
-            )
+            workers = stack.enter_context(closing(LocalWorkers(count, device, worker_bytes)))
         for number, submission in enumerate(submissions):
             if number % _MAX_LOCKED_JOBS == 0:
                 group = submissions[number : number + _MAX_LOCKED_JOBS]

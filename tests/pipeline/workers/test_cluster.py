@@ -14,8 +14,8 @@ import pytest
 from tests.pipeline.helpers import Recorder, fast_keywords, make_style
 from vidstyle import stylize
 from vidstyle.errors import UsageError
+from vidstyle.pipeline.job.validation import uses_cluster
 from vidstyle.pipeline.workers.cluster import task_resources
-from vidstyle.pipeline.workers.interface import uses_cluster
 
 WITHOUT_NETWORK = [
     *("unshare", "--map-root-user", "--net"),

@@ -73,7 +73,7 @@ def test_workers_fit_into_the_gpus(device, free, count, reason, monkeypatch, cap
     monkeypatch.setattr("torch.cuda.device_count", lambda: len(free))
     monkeypatch.setattr("torch.cuda.mem_get_info", measure)
     monkeypatch.delenv("CUDA_VISIBLE_DEVICES", raising=False)
-    with closing(LocalWorkers(4, device, 1, 2e9)) as workers:
+    with closing(LocalWorkers(4, device, 2e9)) as workers:
         assert workers.count == count
     assert [reason in message for message in caplog.messages] == [True] * bool(reason)
 
@@ -158,7 +158,8 @@ def test_stopping_a_task_spares_the_others():
 
 
 def test_each_worker_gets_another_gpu(monkeypatch):
-    monkeypatch.setattr(local_workers, "resolve_device", lambda _: "cuda:0")
+    monkeypatch.setattr(local_workers, "resolve_device", lambda _: torch.device("cuda:0"))
+    monkeypatch.setattr("torch.cuda.mem_get_info", lambda _: (9e9, 24e9))
     monkeypatch.setattr("torch.cuda.device_count", lambda: 2)
     monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "3,5")
     read = "__import__('time').sleep(0.3) or __import__('os').getenv('CUDA_VISIBLE_DEVICES')"

@@ -21,7 +21,7 @@ logger = logging.getLogger(__name__)
 _MIN_SHARED_FRACTION = 0.25
 """Fraction of the shorter of two shots that both must show to count as one shot with one look."""
 _MIN_CUT_STEP_RATIO = 2
-"""Factor by which the picture changes more at a visible cut than just before and after it."""
+"""Factor by which the image changes more at a visible cut than just before and after it."""
 
 
 class Moves(NamedTuple):
@@ -82,7 +82,7 @@ def move_cuts(settings: Settings, old: Edit, new: Edit, owners: Indices) -> list
 
 
 def is_cut_gradual(cells: ImageUint8, index: int) -> bool:
-    """Returns whether the picture changes no faster at a cut than around it, as in a dissolve."""
+    """Returns whether the image changes no faster at a cut than around it, as in a dissolve."""
     around = cells[max(index - 2, 0) : index + 2]
     if len(around) < 4 or find_blank_frames(around[1:3]).any():
         return False

@@ -104,7 +104,7 @@ class Job:
     def open_source(self) -> Source:
         """Opens the job's input, with the frame range, rate and size of `settings`."""
         source = open_source(self.source, self.settings)
-        if self.settings.loop:  # the picture would stand still at the seam
+        if self.settings.loop:  # the video would stand still at the seam
             source.info = replace(source.info, audio_lead=Fraction(0), audio_tail=Fraction(0))
         return source
 

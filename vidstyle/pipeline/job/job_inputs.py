@@ -99,11 +99,8 @@ class JobInputs:
         """Returns the names of the styles that some frames show under a look."""
         paths = self.looks[look].styles
         if not paths:
-            return (
-                "paintings"
-                if self._paintings and self.looks[look].settings.needs_style
-                else NO_STYLE
-            )
+            is_painted = self._paintings and self.looks[look].settings.needs_style
+            return "paintings" if is_painted else NO_STYLE
         shown, _ = self.open_schedule(look, self.masks).select(frames)
         return " + ".join(paths[position].name for position in shown) or NO_STYLE
 

@@ -1,6 +1,7 @@
 """Validates the paths and settings of a job, without loading torch."""
 
 import logging
+import os
 import sys
 from collections.abc import Sequence
 from contextlib import suppress
@@ -38,7 +39,6 @@ from vidstyle.media.user_inputs.pairing import report_pairing
 from vidstyle.paths import advise_directory
 from vidstyle.pipeline.job.description import Job
 from vidstyle.pipeline.job.painting_files import check_paintings, find_paintings
-from vidstyle.pipeline.workers.interface import uses_cluster
 from vidstyle.pipeline.workspace.directory import Workspace
 from vidstyle.tracking import check_installed
 from vidstyle.types import MediaInfo
@@ -186,6 +186,14 @@ def report_blend(job: Job, input_path: Path) -> None:
 def are_swapped(source: Path, styles: Sequence[Path]) -> bool:
     """Returns whether the input is an image and the last style is not, as in `a.jpg clip.mp4`."""
     return input_kind(source) == "image" and input_kind(styles[-1]) != "image"
+
+
+def uses_cluster() -> bool:
+    """Returns whether the user has named a Ray cluster, or this program is connected to one."""
+    ray = sys.modules.get("ray")
+    # With the address "local", Ray would start a cluster, which opens ports and asks cloud hosts.
+    is_named = os.environ.get("RAY_ADDRESS", "") not in ("", "local")
+    return is_named or bool(ray and ray.is_initialized())
 
 
 def check_workers(workers: int | None) -> None:

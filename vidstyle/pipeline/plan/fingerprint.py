@@ -34,12 +34,8 @@ from vidstyle.shots.style_schedule import StyleSchedule
 _WEIGHTS_NAME = "weights of the styles"
 _FILMED_NAMES = FRAMES_NAME, "--style-schedule", "render size", "bit depth"
 """The parts of a fingerprint that matter in a shot that stays as filmed."""
-_INDIRECT_FLAGS = {
-    "--model",
-    "--style-blend",
-    *(x.flag for x in FLAG_TABLE.values() if not x.is_look),
-}
-"""The settings that count by their effect on a shot, such as its frames, and not by their value."""
+_DIRECT_FLAGS = {x.flag for x in FLAG_TABLE.values() if x.is_look} - {"--model", "--style-blend"}
+"""The settings that count by their value. The others count by their effect on a shot."""
 _HASHED_WEIGHTS_BYTES = 2**20
 """Number of bytes at the start of the weights file that tell the downloads apart."""
 
@@ -58,7 +54,7 @@ def describe_model(model: str) -> str:
 
 
 def stays_as_filmed(fingerprint: dict[str, str]) -> bool:
-    """Returns whether a fingerprint is that of a shot without any paint."""
+    """Returns whether a fingerprint describes a shot that is not stylized."""
     return fingerprint.keys() <= {*_FILMED_NAMES}
 
 
@@ -178,7 +174,7 @@ class Fingerprinter:
         """Returns the part of a fingerprint that all shots of a look share."""
         info = self._source.info
         recorded = list_recorded(settings, "frames")
-        values = {flag: value for flag, value in recorded.items() if flag not in _INDIRECT_FLAGS}
+        values = {flag: value for flag, value in recorded.items() if flag in _DIRECT_FLAGS}
         values["render size"] = f"{info.width}x{info.height}"
         values["bit depth"] = str(8 * info.bytes_per_channel)
         if settings.changes_frames(bool(self._job.paintings)):

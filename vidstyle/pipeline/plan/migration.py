@@ -128,7 +128,7 @@ class _Backlog(BaseModel):
 
 
 def migrate(job: PreparedJob, workspace: Workspace, progress: Progress) -> None:
-    """Converts the files of earlier formats in a locked workspace, if there are any.
+    """Converts any files of earlier formats in a locked workspace.
 
     Files whose input, styles or masks are not among those of `job` stay for a later job.
     """

@@ -13,7 +13,7 @@ import numpy.typing as npt
 from vidstyle.types import BoolMask, FloatArray, ImageUint8
 
 type Indices = npt.NDArray[np.intp]
-"""For each frame of a new edit, the index of a frame or a shot of the old edit, or -1."""
+"""Index of an old frame or an old shot for each frame of a new edit. -1 means no match."""
 
 _MIN_TOLERANCE_GREY_LEVELS, _TOLERANCE_PER_CONTRAST = 1.5, 0.03
 """Largest root mean square change of a frame's cells that encoding explains: in a flat frame, and
@@ -28,7 +28,7 @@ _MIN_CORRELATION = 0.45
 _SHOT_JUMP_COST, _FRAME_JUMP_COST = 1, 0.5
 """Cost of going on with another old shot, and with another frame than the next."""
 _BACKWARD_COST = 0.02
-"""Cost per frame of running backwards, so that a resting picture runs forwards."""
+"""Cost per frame of running backwards, so that a static image runs forwards."""
 _MAX_TWIN_COST = 0.5
 """Cost per frame by which a match may exceed the best, if both show the same footage."""
 _MIN_RUN_FRAMES, _MIN_RUN_FRACTION = 12, 0.25
@@ -130,7 +130,7 @@ class Recognizer:
         return origins
 
     def _measure_shots(self, cells: ImageUint8) -> FloatArray:
-        """Returns the cost of each old shot for each frame of a new shot, and last that of none."""
+        """Returns each new frame's cost under each old shot. The last column is for no match."""
         starts = [shot.start for shot in self._shots]
         unknown = _CHANGED_COST + _COST_PER_CORRELATION * (1 - _MIN_CORRELATION)
         rows = self._measure_frames(cells, slice(None))

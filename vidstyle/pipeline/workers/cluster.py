@@ -20,7 +20,7 @@ _MAX_TASK_RETRIES = 20
 
 
 class RayWorkers:
-    """`Workers` that are Ray tasks, spread over the nodes of a cluster.
+    """Runs tasks on the nodes of a Ray cluster. If a worker dies, its task is started again.
 
     Args:
         ray: the result of `connect_ray`.

@@ -72,24 +72,23 @@ class _Worker:
 
 
 class LocalWorkers:
-    """`Workers` on this machine. With several GPUs, each worker gets the next GPU in turn.
+    """Runs tasks in processes of this machine. If a worker dies, its task is started again.
+
+    With several GPUs, each worker gets the next GPU in turn.
 
     Args:
         count: the number of workers that the user wants. With too few cores or too little memory,
             the number is lowered, with a warning.
         device: the setting `device`.
-        worker_bytes: the memory that one worker needs.
-        gpu_bytes: the memory that one worker needs on a CUDA device, or 0 to set no limit.
+        worker_bytes: the memory that one worker needs, in main memory and on a CUDA device.
 
     Raises:
         UsageError: the device is not available.
     """
 
-    def __init__(self, count: int, device: str, worker_bytes: float, gpu_bytes: float = 0) -> None:
+    def __init__(self, count: int, device: str, worker_bytes: float) -> None:
         gpus = _list_gpus(device)
-        self.count = _limit_count(
-            count, worker_bytes, gpu_bytes, _measure_gpus(device) if gpu_bytes else []
-        )
+        self.count = _limit_count(count, worker_bytes, _measure_gpus(device))
         self.threads = min(count_machine_cores() // self.count, count_cores())
         self._idle: LifoQueue[_Worker] = LifoQueue()  # the latest worker has its networks loaded
         for number in reversed(range(self.count)):
@@ -157,19 +156,17 @@ class LocalWorkers:
             self._idle.put(worker)
 
 
-def _limit_count(
-    count: int, worker_bytes: float, gpu_bytes: float, free_gpu_bytes: list[int]
-) -> int:
+def _limit_count(count: int, worker_bytes: float, free_gpu_bytes: list[int]) -> int:
     """Returns how many of `count` workers this machine can run. Logs a warning if fewer."""
     cores, free_bytes = count_machine_cores(), measure_free_memory()
-    memory = "each needs about {:.1f} GB{}, and {:.1f} GB are free"
+    need = f"each needs about {worker_bytes / 1e9:.1f} GB"
     limits = [
         (cores, f"this machine offers {cores} core{'s' * (cores > 1)}"),
-        (int(free_bytes / worker_bytes), memory.format(worker_bytes / 1e9, "", free_bytes / 1e9)),
+        (int(free_bytes / worker_bytes), f"{need}, and {free_bytes / 1e9:.1f} GB are free"),
     ]
     for number, free in enumerate(free_gpu_bytes):  # the GPUs get their workers in turn
-        limit = int(free / gpu_bytes) * len(free_gpu_bytes) + number
-        limits.append((limit, memory.format(gpu_bytes / 1e9, " on its GPU", free / 1e9)))
+        limit = int(free / worker_bytes) * len(free_gpu_bytes) + number
+        limits.append((limit, f"{need} on its GPU, and {free / 1e9:.1f} GB are free"))
     limit, reason = min(limits, key=lambda pair: pair[0])
     limit = max(limit, 1)
     if limit < count:
@@ -190,10 +187,8 @@ def _measure_gpus(device: str) -> list[int]:
 
 def _list_gpus(device: str) -> list[str]:
     """Returns the identifiers of the CUDA devices, or none if `device` leaves no choice of them."""
-    if str(resolve_device(device)) != "cuda:0" or "cuda:0" in (
-        device,
-        os.getenv("VIDSTYLE_DEVICE"),
-    ):
+    is_named = "cuda:0" in (device, os.getenv("VIDSTYLE_DEVICE"))
+    if is_named or str(resolve_device(device)) != "cuda:0":
         return []
     count = torch.cuda.device_count()
     visible = os.environ.get("CUDA_VISIBLE_DEVICES")

@@ -239,7 +239,7 @@ class Workspace:
         return True
 
     def _set_aside(self, layout: Layout, is_outdated: Callable[[Path], bool]) -> None:
-        """Moves the files of outdated shots aside, in place of those of the version before."""
+        """Moves the files of outdated shots aside. A new version first frees the earlier ones."""
         replaced = self.directory / _REPLACED
         if layout.is_new_version:
             delete_own_paths(

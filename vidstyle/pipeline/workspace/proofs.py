@@ -20,7 +20,7 @@ from vidstyle.types import ImageUint8
 _MAX_SIDE_PX = 960
 """Longest side of a proof, in pixels."""
 _JPEG_QUALITY = 90
-"""Quality of a proof, whose errors are then smaller than those of an ordinary export."""
+"""JPEG quality of a proof. An ordinary video export has larger errors."""
 
 
 def shrink_to_proof(image: ImageUint8) -> ImageUint8:

@@ -42,7 +42,7 @@ def find_cuts(
 
 
 def add_cuts(directory: Path, record: StoredCuts) -> None:
-    """Adds a search to those of a locked workspace."""
+    """Appends the result of a search for cuts to the records of a locked workspace."""
     write_arrays(directory / _CUTS_NAME, to_arrays((*_read_records(directory), record)))
 
 
