@@ -3,6 +3,7 @@
 import logging
 import math
 import re
+import struct
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
@@ -55,6 +56,7 @@ _ALPHA_DECODERS = {"vp8": "libvpx", "vp9": "libvpx-vp9"}
 _SIDE_DATA_NAMES = {
     SideDataType.A53_CC: "closed captions",
     SideDataType.DOVI_METADATA: "Dolby Vision",
+    SideDataType.ICC_PROFILE: "the ICC profile",
     SideDataType.SPHERICAL: "the 360° projection",
     SideDataType.STEREO3D: "the 3D layout",
 }
@@ -68,14 +70,6 @@ _MAX_MISSING_SECONDS = 0.25
 """Largest excess of a file's declared duration over its contents without a truncation warning."""
 _DEINTERLACE = "bwdif", "mode=send_frame:deint=interlaced"
 """FFmpeg filter that deinterlaces the frames flagged as interlaced, and keeps the frame count."""
-_SELECT_WITH_ICC_PROFILE = "sidedata", "mode=select:type=ICC_PROFILE"
-"""FFmpeg filter that passes only the frames that have an ICC profile."""
-_DELETE_ICC_PROFILE = "sidedata", "mode=delete:type=ICC_PROFILE"
-"""FFmpeg filter that removes the ICC profile of a frame.
-
-The filter must precede any use of PyAV's `side_data`, which frees a profile's name twice and
-crashes.
-"""
 
 type _DecodedFrame = tuple[VideoFrame, Fraction]
 """A decoded frame and its sample aspect ratio (the width of a pixel over its height)."""
@@ -111,15 +105,12 @@ class VideoDecoder:
         with open_video(path) as (container, stream):
             context = stream.codec_context  # some decoders drop these tags from the frames
             self.color_tags = context.color_primaries, context.color_trc
+            self._crop = struct.unpack(
+                "<4I", context.coded_side_data.get("frame_cropping", bytes(16))
+            )
             self.rate = exact_rate(float(stream.guessed_rate or 25))
             self._timestamps, self._is_counted = self._scan(container, stream)
-            descriptions = _describe_streams(container)
-            self._crop = _parse_crop(descriptions.get(stream.index, ""))
-            self.has_late_streams = any(
-                re.match(r"\S*: (Audio|Video|Subtitle)", text)
-                for index, text in descriptions.items()
-                if index >= len(container.streams)
-            )
+            self.has_late_streams = _has_late_streams(container)
         self.times = snap_to_frame_rate(self._timestamps, self.rate)
 
     def read(self, numbers: Sequence[int], threads: int = 0) -> Iterator[ImageArray]:
@@ -176,7 +167,7 @@ class VideoDecoder:
         """Returns a frame in RGB, shaped as in a player: cropped, upright, with square pixels."""
         with _translate_errors(self._path):
             image = to_rgb(frame)
-        left, right, top, bottom = self._crop
+        top, bottom, left, right = self._crop
         if left + right < frame.width and top + bottom < frame.height:  # as FFmpeg does
             image = image[top : frame.height - bottom, left : frame.width - right]
         if abs(sample_aspect_ratio - 1) > 0.01:  # ignore rounding, such as 1281:1280
@@ -222,7 +213,6 @@ class VideoDecoder:
             must be identified by counting, because presentation timestamps are missing or wrong.
         """
         default_duration = 1 / self.rate
-        name = self._path
         durations: dict[Fraction, Fraction] = {}
         decode_times: list[Fraction] = []
         trimmed_starts: list[Fraction] = []
@@ -262,7 +252,7 @@ class VideoDecoder:
                 trimmed_starts.append(start)
         count = len(decode_times)
         if not count:
-            raise MediaError(f"{name}: the video has no frames")
+            raise MediaError(f"{self._path}: the video has no frames")
         if container.format.name == "avi":
             # AVI has a slot for each frame, in decoding order. Empty slots repeat the frame before.
             delay = max(-decode_times[0], Fraction(0))
@@ -286,12 +276,12 @@ class VideoDecoder:
         missing_seconds = declared - end - cut_frame_seconds
         if missing_seconds > _MAX_MISSING_SECONDS and not _is_mpeg(container):  # MPEG has no header
             logger.warning(
-                "%s is truncated: it ends after %.2f of %.2f s", name, float(end), declared
+                "%s is truncated: it ends after %.2f of %.2f s", self._path, float(end), declared
             )
         if count > len(durations):
             logger.warning(
                 "%s: skipping %d frames without a timestamp of their own",
-                name,
+                self._path,
                 count - len(durations),
             )
         starts = sorted(durations)
@@ -394,32 +384,21 @@ def lost_in_decoding(container: InputContainer, stream: VideoStream) -> Iterator
         yield "HDR (tone-mapped to SDR)"
     if codec.color_primaries in UNSUPPORTED_PRIMARIES or codec.color_trc in UNSUPPORTED_TRANSFERS:
         yield "the colour space"
-    with _translate_errors(_path_of(container)):
-        first = list(islice(_decode_valid_frames(container, stream), 1))
-        if any(_apply_filters(first, _SELECT_WITH_ICC_PROFILE)):
-            yield "the ICC profile"
-        for frame, _ in _apply_filters(first, _DELETE_ICC_PROFILE):
-            yield from (name for kind, name in _SIDE_DATA_NAMES.items() if kind in frame.side_data)
-            if 1 < frame.rotation % 90 < 89:
-                yield "the oblique rotation"
+    for frame, _ in islice(_decode_valid_frames(container, stream), 1):
+        yield from (name for kind, name in _SIDE_DATA_NAMES.items() if kind in frame.side_data)
+        if 1 < frame.rotation % 90 < 89:
+            yield "the oblique rotation"
 
 
-def _describe_streams(container: InputContainer) -> dict[int, str]:
-    """Returns FFmpeg's text description of each stream found so far, by stream index.
+def _has_late_streams(container: InputContainer) -> bool:
+    """Returns whether demuxing has found audio, video or subtitles that the header omits.
 
-    PyAV offers no other access to a stream's side data, or to streams that the header omits.
+    PyAV shows such streams only in FFmpeg's text description of the container.
     """
     with capture_ffmpeg_log(av.logging.INFO):
         text = container.dumps_format()
-    _, *parts = re.split(r"(?m)^ +Stream #0:(\d+)", text)
-    return dict(zip(map(int, parts[::2]), parts[1::2], strict=True))
-
-
-def _parse_crop(description: str) -> tuple[int, ...]:
-    """Returns the pixels that the container crops at the left, right, top and bottom."""
-    side_data = description.partition("\n    Side data:\n")[2]
-    match = re.search(r"(?i)frame cropping: (\d+)/(\d+)/(\d+)/(\d+)", side_data)
-    return tuple(map(int, match.groups())) if match else (0, 0, 0, 0)
+    indices = re.findall(r"(?m)^ +Stream #0:(\d+)\S*: (?:Audio|Video|Subtitle)", text)
+    return any(int(index) >= len(container.streams) for index in indices)
 
 
 def _presentation_time(item: VideoFrame | Packet) -> Fraction:
@@ -460,8 +439,21 @@ def _cached_index(path: Path, *_version: float) -> VideoDecoder:
 
 def _decode_progressive(container: InputContainer, stream: VideoStream) -> Iterator[_DecodedFrame]:
     """Decodes and deinterlaces frames from the container's position on."""
+
+    def geometry(decoded: _DecodedFrame) -> tuple[Any, ...]:
+        frame, ratio = decoded
+        return frame.width, frame.height, frame.format.name, ratio
+
     frames = _decode_valid_frames(container, stream)
-    return _apply_filters(frames, _DEINTERLACE, _DELETE_ICC_PROFILE)
+    for (width, height, pix_fmt, ratio), group in groupby(frames, geometry):
+        graph = Graph()  # a graph accepts only one size and format
+        buffer = graph.add_buffer(None, width, height, pix_fmt, time_base=stream.time_base)
+        graph.link_nodes(buffer, graph.add(*_DEINTERLACE), graph.add("buffersink")).configure()
+        for frame in chain((frame for frame, _ in group), [None]):  # None flushes
+            graph.vpush(frame)
+            with suppress(av.BlockingIOError, av.EOFError):
+                while True:
+                    yield graph.vpull(), ratio
 
 
 def _decode_valid_frames(container: InputContainer, stream: VideoStream) -> Iterator[_DecodedFrame]:
@@ -491,29 +483,6 @@ def _decode_valid_frames(container: InputContainer, stream: VideoStream) -> Iter
                 if not frame.is_corrupt:
                     frame.time_base = stream.time_base
                     yield frame, ratios.pop(frame.pts, initial_ratio)
-
-
-def _apply_filters(
-    frames: Iterable[_DecodedFrame], *filters: tuple[str, str]
-) -> Iterator[_DecodedFrame]:
-    """Passes frames through a chain of FFmpeg filters, each given as (name, arguments)."""
-
-    def geometry(decoded: _DecodedFrame) -> tuple[Any, ...]:
-        frame, ratio = decoded
-        return frame.width, frame.height, frame.format.name, frame.time_base, ratio
-
-    for (width, height, pix_fmt, time_base, ratio), group in groupby(frames, geometry):
-        graph = Graph()  # a graph accepts only one size and format
-        graph.link_nodes(
-            graph.add_buffer(width=width, height=height, format=pix_fmt, time_base=time_base),
-            *(graph.add(name, arguments) for name, arguments in filters),
-            graph.add("buffersink"),
-        ).configure()
-        for frame in chain((frame for frame, _ in group), [None]):  # None flushes
-            graph.vpush(frame)
-            with suppress(av.BlockingIOError, av.EOFError):
-                while True:
-                    yield graph.vpull(), ratio
 
 
 @contextmanager
@@ -574,8 +543,9 @@ def demux_packets(
         for packet in container.demux()
         if packet.size or (keeps_empty and packet.pts is not None)
     )
+    path = Path(container.name.removeprefix("file:"))
     # After the last packet, PyAV raises IndexError if a stream has appeared since the header.
-    with _translate_errors(_path_of(container)), suppress(IndexError):
+    with _translate_errors(path), suppress(IndexError):
         for packet in _join_recordings(packets) if _is_mpeg(container) else packets:
             _shift(packet, -start)
             if decode_time(packet) > end:
@@ -618,10 +588,6 @@ def _join_recordings(packets: Iterator[Packet]) -> Iterator[Packet]:
 def start_time(container: InputContainer) -> Fraction:
     """Returns the timestamp, in seconds, that players show as time 0."""
     return Fraction(max(container.start_time or 0, 0), av.time_base)
-
-
-def _path_of(container: InputContainer) -> Path:
-    return Path(container.name.removeprefix("file:"))
 
 
 def _is_mpeg(container: InputContainer) -> bool:
