@@ -4,11 +4,11 @@ from collections.abc import Callable, Iterator
 from itertools import islice
 
 _MAX_SKIPPED_FRAMES = 500
-"""Number of frames that are read and dropped rather than passed by a seek: those of two chunks."""
+"""Most frames that are decoded and dropped to avoid a seek: the length of two output chunks."""
 
 
 class FrameCursor[Item]:
-    """Reads ranges of frames, and seeks only if a range does not follow soon after the last.
+    """Reads ranges of frames, and seeks only if a range does not closely follow the previous one.
 
     Seeking in an MPEG stream decodes from the start, which must not happen for every shot.
 

@@ -24,7 +24,7 @@ Grey levels below this value can be class numbers, so a higher value takes more 
 label maps.
 """
 _MAX_SKIPPED_MASKS = 8
-"""Largest step through a mask video that is decoded, because seeking would take longer."""
+"""Largest step forward in a mask video, in frames, for which decoding is faster than seeking."""
 _MIN_MASK_WHITE = 0.9
 """Mask value in [0, 1] that some pixel must exceed, or `check_mask` warns of a missing white."""
 
@@ -107,7 +107,8 @@ class MaskSequence:
 
     def __init__(self, path: Path, source: Source) -> None:
         self.source = open_source(path)
-        self._mask_indices = pair_masks(self.source, source).numbers
+        numbers, _ = pair_masks(self.source, source)
+        self._mask_indices = [min(number, self.source.info.frames - 1) for number in numbers]
         self._has_labels = _is_label_map(self.source)
         self._size = source.info.size
         self._frames = self.source.frames()
@@ -116,8 +117,7 @@ class MaskSequence:
 
     def digest(self, indices: Sequence[int]) -> list[bytes]:
         """Returns a digest of the mask of each frame with one of these ascending indices."""
-        last = self.source.info.frames - 1
-        numbers = [min(self._mask_indices[index], last) for index in indices]
+        numbers = [self._mask_indices[index] for index in indices]
         distinct = sorted(set(numbers))
         images = self.source.decode(distinct)
         digests = dict(zip(distinct, map(self.source.digest, images), strict=True))
@@ -125,7 +125,7 @@ class MaskSequence:
 
     def at(self, frame: Frame) -> Mask:
         """Returns the mask for a frame of the input, (H, W) in [0, 1], at the frame's size."""
-        mask_index = min(self._mask_indices[frame.index], self.source.info.frames - 1)
+        mask_index = self._mask_indices[frame.index]
         if mask_index == self._cached_index:
             return self._cached_mask
         if not 0 < mask_index - self._cached_index <= _MAX_SKIPPED_MASKS:

@@ -6,7 +6,6 @@ from bisect import bisect_right
 from fractions import Fraction
 from itertools import pairwise
 from pathlib import Path
-from typing import Literal, NamedTuple
 
 from vidstyle.errors import UsageError
 from vidstyle.media.decoding.source import Source
@@ -16,8 +15,8 @@ from vidstyle.media.images.sequences import measure_steps, parse_numbers
 logger = logging.getLogger(__name__)
 
 _EXTRACTION_COMMAND = "ffmpeg -i INPUT -fps_mode passthrough %04d.png"
-"""The command that extracts exactly one image per frame. By default, FFmpeg resamples a video to a
-constant rate, for which it repeats and drops frames."""
+"""Command that extracts exactly one image per frame. By default, FFmpeg repeats and drops frames to
+resample a video to a constant rate."""
 _MAX_RESAMPLING_LEAD_FRAMES = 2
 """Most images by which FFmpeg's resampling runs ahead of a video's clock before dropping one."""
 
@@ -27,16 +26,7 @@ type _Resampling = list[int]
 image, from 0, that shows each frame of the whole video, followed by the count of the images."""
 
 
-class Pairing(NamedTuple):
-    """The mask of each selected frame of an input, and the rule that has chosen these masks."""
-
-    numbers: list[int]
-    """The number of the mask, from 0, for each selected frame."""
-    rule: Literal["single mask", "in order", "timestamps", "resampled"]
-    """The rule by which the masks were paired with the frames."""
-
-
-def pair_masks(masks: Source, source: Source) -> Pairing:
+def pair_masks(masks: Source, source: Source) -> tuple[list[int], bool]:
     """Pairs each selected frame of `source` with a mask.
 
     The k-th mask of a directory belongs to the k-th frame of the whole input. File names only set
@@ -47,16 +37,19 @@ def pair_masks(masks: Source, source: Source) -> Pairing:
     Args:
         masks: a whole mask input: an image, a video or an image sequence.
 
+    Returns:
+        The zero-based number of each selected frame's mask, and whether the masks were paired as
+        images that FFmpeg has resampled.
+
     Raises:
         UsageError: an image sequence has the wrong length, or its file numbers skip frames.
     """
     count, frame_count = masks.info.frames, len(source.input_names)
     if count == 1:
-        return Pairing([0] * source.info.frames, "single mask")
+        return [0] * source.info.frames, False
     if masks.info.kind == "video":
-        if count == frame_count:
-            return Pairing(source.numbers, "in order")
-        return Pairing(_pair_by_timestamps(masks, source), "timestamps")
+        numbers = source.numbers if count == frame_count else _pair_by_timestamps(masks, source)
+        return numbers, False
 
     resampled = _pair_resampled(count, source)
     covers_only_a_part = count < frame_count and resampled is None
@@ -65,9 +58,9 @@ def pair_masks(masks: Source, source: Source) -> Pairing:
     elif covers_only_a_part and _is_named_after_later_frames(masks.names, source.input_names):
         problem = f"starts at {masks.names[0]}, and is not numbered like the first frames"
     elif count in (frame_count, source.input_stop):
-        return Pairing(source.numbers, "in order")
+        return source.numbers, False
     elif resampled is not None:
-        return Pairing(resampled, "resampled")
+        return resampled, True
     else:
         problem = f"has {count} images"
     is_video = source.info.kind == "video"
@@ -84,14 +77,14 @@ def report_pairing(masks: Source, source: Source, is_tracked: bool) -> None:
     Args:
         is_tracked: whether the masks only start the tracking, which reads one mask per shot.
     """
-    pairs, rule = pair_masks(masks, source)
+    pairs, is_resampled = pair_masks(masks, source)
     path, count, frame_count = masks.info.path, masks.info.frames, len(source.input_names)
     uncovered = sum(number >= count for number in pairs)
     if uncovered > 1 and not is_tracked:
         logger.warning(
             "--mask: %s ends %d frames before the input; repeating the last mask", path, uncovered
         )
-    is_tracking_prompt = is_tracked and rule == "single mask"
+    is_tracking_prompt = is_tracked and count == 1
     if masks.info.kind == "frames" and count < frame_count and not is_tracking_prompt:
         first, last = (masks.names[min(number, count - 1)] for number in (pairs[0], pairs[-1]))
         logger.warning(
@@ -107,7 +100,7 @@ def report_pairing(masks: Source, source: Source, is_tracked: bool) -> None:
             "%d frames off, unless their frames were extracted as by %s",
             *(path, source.info.path, shift, _EXTRACTION_COMMAND),
         )
-    if rule == "resampled" and not _is_resampling_predictable(source):
+    if is_resampled and not _is_resampling_predictable(source):
         logger.warning(
             "--mask: %s is paired by time, but %s has an irregular clock, so masks can be several "
             "frames off; for exact masks, extract the frames with %s",
