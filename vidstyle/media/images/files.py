@@ -26,21 +26,14 @@ from vidstyle.types import Frame, ImageArray, ImageUint8, Size, to_uint8, to_uin
 
 logger = logging.getLogger(__name__)
 
-WRITABLE_SUFFIXES = (
-    ".png",
-    ".jpg",
-    ".jpeg",
-    ".webp",
-    ".tif",
-    ".tiff",
-    ".bmp",
-    ".exr",
-    ".gif",
-    ".apng",
-)
-"""Lower-case suffixes of the supported output image formats."""
 ANIMATED_SUFFIXES = (".gif", ".webp", ".apng")
 """Suffixes of the output image formats that hold several frames."""
+OPAQUE_SUFFIXES = (".jpg", ".jpeg", ".bmp")
+"""Suffixes of the output image formats that are written without an alpha channel."""
+DEEP_SUFFIXES = (".png", ".tif", ".tiff", ".exr")
+"""Suffixes of the output image formats that keep more than 8 bits per channel."""
+WRITABLE_SUFFIXES = DEEP_SUFFIXES + OPAQUE_SUFFIXES + ANIMATED_SUFFIXES
+"""Lower-case suffixes of all output image formats."""
 MAX_STYLE_PIXELS = 1 << 21
 """Area in pixels to which a larger style image is reduced when it is read.
 
@@ -51,11 +44,6 @@ MAX_INIT_PIXELS = 1 << 24
 
 The limit is higher than for a style image, because an initial image's detail can reach the output.
 """
-
-OPAQUE_SUFFIXES = (".jpg", ".jpeg", ".bmp")
-"""Suffixes of the output image formats that are written without an alpha channel."""
-DEEP_SUFFIXES = (".png", ".tif", ".tiff", ".exr")
-"""Suffixes of the output image formats that keep more than 8 bits per channel."""
 _POSSIBLY_ANIMATED_SUFFIXES = frozenset({*ANIMATED_SUFFIXES, ".png", ".avif"})
 """Suffixes of the input images that have to be opened to tell a still image from an animation."""
 _MAX_ASPECT_RATIO_ERROR = 0.03
@@ -72,7 +60,7 @@ def is_animated(path: Path) -> bool:
     """Returns whether an image file has several frames. Raises MediaError for a corrupt file."""
     if path.suffix.lower() not in _POSSIBLY_ANIMATED_SUFFIXES:
         return False
-    # The limit on the size depends on the use of the image, and is reported when it is read.
+    # The limit on the size depends on the use of the image, so the reader reports an excess.
     with suppress(TooLargeError), collect_diagnostics(path), open_image(path) as image:
         return bool(getattr(image, "is_animated", False))
     return False
@@ -111,7 +99,7 @@ def read_image_size(path: Path, max_pixels: int = MAX_PIXELS) -> Size:
 
 
 def read_style_size(path: Path) -> Size:
-    """Calls `read_image_size` with the limit for `read_style`."""
+    """Reads a style image's (height, width) from the header. A style may be a very large scan."""
     return read_image_size(path, MAX_SCAN_PIXELS)
 
 

@@ -1,4 +1,4 @@
-"""Opens image files with Pillow, and refuses by its header a file that cannot be read rightly."""
+"""Opens image files with Pillow, and rejects files whose headers show an unsupported content."""
 
 import threading
 from collections.abc import Iterator
@@ -23,34 +23,28 @@ READABLE_SUFFIXES = frozenset(
 )
 """Lower-case suffixes of the supported input image formats."""
 _DEPTH_ADVICE = "save it with 8 or 16 bits per channel, or as EXR"
-"""The advice for pixels whose white level the file does not state."""
+"""End of the error message about an image whose white level is unknown."""
 _MAX_TIFF_DIRECTORIES = 32
 """Number of a TIFF's images that are searched for a second page. A pyramid has about ten."""
+_LIMIT_LOCK = threading.Lock()
+_previous_limits: list[int | None] = []
+"""Stack with an entry for each active `_raise_pillow_limit`. The bottom entry is the host's limit."""
 
 
-class _PillowLimit:
-    """Raises Pillow's global limit on pixels while any thread is inside the context manager.
+@contextmanager
+def _raise_pillow_limit() -> Iterator[None]:
+    """Raises Pillow's global limit on pixels while any thread is inside the `with` block.
 
-    The limit is restored afterwards, for the host program.
+    The last thread to leave restores the limit of the host program.
     """
-
-    _lock = threading.Lock()
-    _users = 0
-
-    def __enter__(self) -> None:
-        with self._lock:
-            if not self._users:
-                self._previous, Image.MAX_IMAGE_PIXELS = Image.MAX_IMAGE_PIXELS, MAX_SCAN_PIXELS
-            self._users += 1
-
-    def __exit__(self, *_: object) -> None:
-        with self._lock:
-            self._users -= 1
-            if not self._users:
-                Image.MAX_IMAGE_PIXELS = self._previous
-
-
-_RAISED_LIMIT = _PillowLimit()
+    with _LIMIT_LOCK:
+        _previous_limits.append(Image.MAX_IMAGE_PIXELS)
+        Image.MAX_IMAGE_PIXELS = MAX_SCAN_PIXELS
+    try:
+        yield
+    finally:
+        with _LIMIT_LOCK:
+            Image.MAX_IMAGE_PIXELS = _previous_limits.pop()
 
 
 def _allowed_formats() -> list[str]:
@@ -88,12 +82,12 @@ def open_image(path: Path, max_pixels: int = MAX_PIXELS) -> Iterator[Image.Image
     """
     try:
         with ExitStack() as stack:
-            with _RAISED_LIMIT:
+            with _raise_pillow_limit():
                 image = stack.enter_context(Image.open(path, formats=_allowed_formats()))
                 check_file_size(path, (image.height, image.width), max_pixels)
                 _check_pixels(path, image)
-            if image.format == "TIFF" or max_pixels > MAX_PIXELS:  # Pillow checks these again
-                stack.enter_context(_RAISED_LIMIT)
+            if image.format == "TIFF" or max_pixels > MAX_PIXELS:  # Pillow checks while loading
+                stack.enter_context(_raise_pillow_limit())
             yield image
     except MemoryError, MediaError:
         raise

@@ -32,12 +32,11 @@ class ImageColors(NamedTuple):
 
     @classmethod
     def read(cls, image: Image.Image) -> ImageColors:
-        """Reads the description of an image. A PNG or an AVIF has tags only until it is loaded."""
+        """Reads an image's colour encoding. Loading a PNG or an AVIF first would lose its tags."""
         profile = image.info.get("icc_profile")
         tags = _read_tags(image)
         if not _is_hdr(tags) and profile:  # a profile can have tags too, but cannot tone-map
-            match = re.search(rb"cicp\0\0\0\0(.)(.)", profile, re.DOTALL)
-            tags = (ord(match[1]), ord(match[2])) if match else None
+            tags = _search_tags(rb"cicp\0\0\0\0(.)(.)", profile)
         return cls(profile, tags if _is_hdr(tags) or not profile else None)
 
     def convert(self, pixels: ImageArray) -> ImageArray:
@@ -62,8 +61,9 @@ class ImageColors(NamedTuple):
         """Converts an 8-bit image to sRGB, (H, W, 3), or (H, W, 4) if it has transparency data."""
         if image.mode == "CMYK":
             transform = _build_transform(self.profile)
-            is_described = transform is not None and transform.input_mode == "CMYK"
-            return np.asarray(transform.apply(image) if is_described else image.convert("RGB"))  # type: ignore[union-attr]
+            if transform is not None and transform.input_mode == "CMYK":
+                return np.asarray(transform.apply(image))
+            return np.asarray(image.convert("RGB"))
         pixels = np.asarray(image.convert("RGBA" if image.has_transparency_data else "RGB"))
         return np.asarray(self.convert(pixels), np.uint8)
 
@@ -83,12 +83,16 @@ def _read_tags(image: Any) -> tuple[int, int] | None:
     data = image.fp.read(image.tile[0].offset if image.tile else -1)  # an AVIF has no tile
     image.fp.seek(position)
     if image.format == "PNG":
-        match = re.search(rb"\0\0\0\x04cICP(.)(.)", data, re.DOTALL)
-        return (ord(match[1]), ord(match[2])) if match else None
+        return _search_tags(rb"\0\0\0\x04cICP(.)(.)", data)
     with suppress(av.FFmpegError), av.open(io.BytesIO(data), format="mov") as container:
-        for stream in container.streams.video:  # unlike the box, this has the bitstream's tags
+        for stream in container.streams.video:  # the `colr` box may lack the bitstream's tags
             return stream.codec_context.color_primaries, stream.codec_context.color_trc
-    match = re.search(rb"colrnclx\0(.)\0(.)", data, re.DOTALL)  # FFmpeg refuses several layers
+    return _search_tags(rb"colrnclx\0(.)\0(.)", data)  # FFmpeg refuses several layers
+
+
+def _search_tags(pattern: bytes, data: bytes) -> tuple[int, int] | None:
+    """Returns the primaries and the transfer function, which a pattern captures as a byte each."""
+    match = re.search(pattern, data, re.DOTALL)
     return (ord(match[1]), ord(match[2])) if match else None
 
 
