@@ -119,7 +119,7 @@ def find_output_size(input_size: Size, settings: SourceSettings) -> Size:
 
 
 def _list_frame_files(path: Path) -> dict[int, Path]:
-    """Returns `frame_files`. Raises MediaError if there are none."""
+    """Returns an input's image files by frame number. Raises MediaError if there are none."""
     if files := frame_files(path):
         return files
     raise MediaError(f"{path} contains no images; to stylize the videos in it, use --batch")
@@ -188,8 +188,7 @@ class Source:
             self.input_files = reader.paths
             file_offset = reader.first_number
         first = next(reader.read([0]))
-        height, width, channels = first.shape
-        self.input_size = height, width
+        self.input_size = size_of(first)
         height, width = find_output_size(self.input_size, settings)
         selected_times = reader.times[number : self.input_stop + 1]
         lead = tail = Fraction(0)
@@ -206,7 +205,7 @@ class Source:
             frames=len(timeline),
             duration=timeline[-1].end - timeline[0].start,
             start=timeline[0].start,
-            has_alpha=channels == 4,
+            has_alpha=first.shape[2] == 4,
             number=number,
             file_offset=file_offset,
             bytes_per_channel=first.itemsize,
@@ -225,7 +224,8 @@ class Source:
         Args:
             other: a result of `convert` for the same input, whose frame comes second in each pair.
         """
-        for index, image in enumerate(self._read_filled(self.numbers[first:]), first):
+        images = map(fill_transparent_pixels, self.decode(self.numbers[first:]))
+        for index, image in enumerate(images, first):
             frame = self.to_frame(index, self._fit(image))
             if other.info == self.info:
                 yield frame, frame
@@ -233,7 +233,7 @@ class Source:
                 yield frame, other.to_frame(index, other._fit(image))
 
     def frames_ahead(self, first: int = 0) -> Generator[Frame]:
-        """Yields what `frames` yields, decoded and converted a few frames ahead on threads."""
+        """Yields the same frames as `frames`, but decodes and converts a few ahead on threads."""
         images, threads = self._decode_ahead(first), _count_converters()
         convert = partial(parallel_map, count=threads) if threads else map
         return read_ahead(convert(self._convert_decoded, images))
@@ -252,7 +252,7 @@ class Source:
         return self.to_frame(item[0], self._fit(fill_transparent_pixels(item[1])))
 
     def digest(self, image: ImageArray) -> bytes:
-        """Returns a digest of a result of `decode`, and of all that converts it but this size.
+        """Hashes a frame from `decode`, with the input's size and the frame's colour conversion.
 
         Unlike the converted pixels, the digest is the same with every version of the libraries.
         """
@@ -263,9 +263,9 @@ class Source:
         return digest.digest()
 
     def locate_looks(self, entries: Sequence[ShotEntry]) -> dict[int, int]:
-        """Returns the frame index of each entry of `shots` in the selected range, by look.
+        """Maps the look of each entry of `shots` in the selected range to the entry's frame index.
 
-        The first entry has the look 1. Raises UsageError if an entry lies beyond the input.
+        Looks are numbered from 1. Raises UsageError if an entry lies beyond the input.
         """
         try:
             numbers = locate_shot_entries(self.input_times, entries)
@@ -278,7 +278,7 @@ class Source:
         }
 
     def _find_stand_in(self, number: int) -> int:
-        """Returns the index of the frame with a number, or of a neighbour if `fps` drops it.
+        """Returns the index for a frame number, or a neighbour's index if `fps` drops the frame.
 
         A cut can lie on either side of a dropped frame, so the more similar neighbour counts.
         """
@@ -312,10 +312,7 @@ class Source:
         Args:
             numbers: ascending, zero-based positions in the whole input, not in the selected range.
         """
-        return map(self._fit, self._read_filled(numbers))
-
-    def _read_filled(self, numbers: list[int]) -> Iterator[ImageArray]:
-        return map(fill_transparent_pixels, self.decode(numbers))
+        return map(self._fit, map(fill_transparent_pixels, self.decode(numbers)))
 
     def has_transparency(self) -> bool:
         """Returns whether any selected frame has alpha. `info.has_alpha` covers only one frame."""
@@ -365,7 +362,7 @@ class Source:
 
 
 def _count_converters() -> int:
-    """Returns the threads for each conversion of decoded frames. Two cores have none to spare."""
+    """Returns the number of threads for each stage that converts frames: 0 with two cores."""
     return (thread_count() - 1) // 2
 
 
@@ -403,8 +400,7 @@ class ImageSequenceReader:
             first, second, *_ = sizes.values()
             raise MediaError(
                 f"{path}: {first} and {second} have different sizes; "
-                "resize all frames to one size,"
-                " or stylize them separately with --batch"
+                "resize all frames to one size, or stylize them separately with --batch"
             )
         if is_exr(self.paths[0]) and not has_square_pixels(self.paths[0]):
             logger.warning(

@@ -317,7 +317,7 @@ def join_chunks(
     """Turns the files of all chunks into the output, and flushes the output to disk.
 
     The packets of a video are copied. Images are moved, so they never need their space twice.
-    An image that an interrupted call has moved already is skipped.
+    Images that an interrupted call has already moved are skipped.
 
     Args:
         files: the files that `write_chunk` has written, in the order of the chunks.
@@ -325,7 +325,7 @@ def join_chunks(
         info: the properties of the source, whose audio, subtitles and metadata a video output gets.
         check_source: a function that raises an error if the source has changed. The function runs
             after the audio is copied, and before a video gets its final name.
-        names: the names of the frames in an image sequence. By default, those of `files`.
+        names: the names of the frames in an image sequence. By default, the names of `files`.
         overwrite: whether to replace existing files.
     """
     targets = [final_path(output, name) for name in names or [file.name for file in files]]

@@ -260,7 +260,7 @@ def _add_encoder(
             logger.warning("%s: %s ignores --crf", output, codec)
     context.height, context.width = info.size
     context.pix_fmt = pix_fmt
-    if context.codec.canonical_name in ("h264", "hevc"):  # they hold no half sample of chroma
+    if context.codec.canonical_name in ("h264", "hevc"):  # need whole chroma samples
         context.width += info.width % 2 * (context.format.chroma_width(2) == 1)
         context.height += info.height % 2 * (context.format.chroma_height(2) == 1)
     context.time_base = stream.time_base = _clock(info)
@@ -307,7 +307,7 @@ def _to_video_frames(
     start = None
     for time, video_frame in parallel_map(convert, frames, math.ceil(thread_count() / 3)):
         start = time if start is None else start
-        video_frame.color_primaries = video_frame.color_trc = BT709  # ProRes ignores the context's
+        video_frame.color_primaries = video_frame.color_trc = BT709  # ProRes reads only these tags
         video_frame.time_base = clock
         video_frame.pts = round((time - start) / clock)
         video_frame.duration = round(1 / info.rate / clock)  # matters for the chunk's last frame
@@ -336,7 +336,12 @@ def join_video_chunks(
     """
     with _open_container(file, output) as container:
         with open_video(chunks[0]) as (_, template):
-            stream = _add_copied_stream(container, template, info)
+            stream: Any = container.add_stream_from_template(template, opaque=True)
+            stream.time_base = _clock(info)
+            stream.codec_context.framerate = info.rate
+            stream.codec_context.codec_tag = template.codec_context.codec_tag  # ProRes's profile
+            if "alpha_mode" in template.metadata:  # VP9, whose alpha is side data of the packets
+                stream.codec_context.pix_fmt = "yuva420p"
         packets = _retime_packets(chunks, stream, times, info)
         if has_container(info):
             mux_with_tracks(container, packets, info)
@@ -346,19 +351,6 @@ def join_video_chunks(
         languages = [track.metadata.get("language") for track in container.streams]
     if container_format(output) == "mov":
         complete_mov_languages(file, languages)
-
-
-def _add_copied_stream(
-    container: OutputContainer, template: VideoStream, info: MediaInfo
-) -> VideoStream:
-    """Adds a video stream for the packets of chunks, with the codec parameters of `template`."""
-    stream: Any = container.add_stream_from_template(template, opaque=True)
-    stream.time_base = _clock(info)
-    stream.codec_context.framerate = info.rate
-    stream.codec_context.codec_tag = template.codec_context.codec_tag  # such as ProRes's profile
-    if "alpha_mode" in template.metadata:  # VP9, whose alpha is side data of the packets
-        stream.codec_context.pix_fmt = "yuva420p"
-    return stream
 
 
 def _retime_packets(
