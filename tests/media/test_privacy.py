@@ -287,6 +287,8 @@ def test_free_text_of_a_photo_stays_behind(tmp_path, suffix, caplog):
         (["48:51:30.1 2:17:40.2"] * 3, True),
         (["54.321 1.234 12 m"], True),
         (["Breite 48.85837 Länge 2.29448", "REC"] * 2, True),
+        (["Geographische Breite 5419.2600, geographische Länge 00114.0700"], True),
+        (["Our holidays lasted from 12.2019 until 01.2020"], False),
     ],
 )
 def test_short_tracks_are_told_from_telemetry(cues, expected):

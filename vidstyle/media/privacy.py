@@ -60,8 +60,9 @@ _POSITION = re.compile(
 )
 """Pattern of the unambiguous spellings of geographic coordinates. U+FFFD stands for the degree sign
 of another encoding than UTF-8."""
-_DECIMALS = re.compile(r"(?<!\d)(?<!\d\.)\d{1,3}[.,٫](\d{4,}+)(?!p)")
-"""Pattern of a number's four or more decimals, unlike those of 01.08.2026 or E02.1080p."""
+_DECIMALS = re.compile(r"(?<!\d)(?<!\d\.)\d{1,5}[.,٫](\d{4,}+)(?!p)")
+"""Pattern of a precise number, which captures its four or more decimals. A longitude of NMEA has
+five whole digits. A date such as 01.08.2026, or a name such as E02.1080p, does not match."""
 _SERIAL_NUMBER = re.compile(
     r"""(serial[ _]?(number|no)|\bs/n|\bsn:)\W{0,3}[a-z]*\d\w{3}
     |\b(serial|sn)\W{0,3}(?!s\d+e\d+\b)[a-z]*(\d{5}|\d\w{5})""",
@@ -92,6 +93,7 @@ def is_telemetry(cues: list[str]) -> bool:
 
 
 def _is_reading(text: str, is_log: bool) -> bool:
+    """Returns whether a cue looks like an instrument's reading. `is_log` marks a long track."""
     if has_position(text):
         return True
     for pattern in _DATE, _TIME:
@@ -101,8 +103,7 @@ def _is_reading(text: str, is_log: bool) -> bool:
     is_numeric = digits > _MAX_SPEECH_DIGIT_FRACTION * sum(map(str.isalnum, text))
     has_fraction = re.search(r"(?<![\d.])\d{1,3}[.,]\d{3}", text) is not None  # unlike a date
     is_numeric &= digits >= _MIN_POSITION_DIGITS and (is_log or has_fraction)
-    has_precise_pair = len(re.findall(r"\d[.,]\d{4}", text)) > 1  # long labels dilute the digits
-    return is_numeric or has_precise_pair
+    return is_numeric or _has_precise_pair(text)  # long labels dilute the digits
 
 
 def name_private_tags(tags: Mapping[str, object]) -> Iterator[str]:
@@ -152,7 +153,7 @@ def _add_exif_tag(exif: Image.Exif, directory: int | None, tag: int, value: Any)
 
 
 def _is_private(value: object) -> bool:
-    """Returns whether the value of an allowed tag, such as a title, must stay behind."""
+    """Returns whether the value of an allowed tag, such as a title, must not be copied."""
     texts = []
     if isinstance(value, bytes):  # the tags of Windows are UTF-16
         texts = [value.decode("utf-16-le", "replace"), value.decode(errors="replace")]
@@ -163,6 +164,6 @@ def _is_private(value: object) -> bool:
 
 
 def _has_precise_pair(text: str) -> bool:
-    """Returns whether a text has two precise numbers, which are not both months, as 12.2019 is."""
+    """Returns whether a text has two precise numbers, unless all are months such as 12.2019."""
     decimals = _DECIMALS.findall(text)
     return len(decimals) > 1 and not all(re.fullmatch(r"(19|20)\d\d", x) for x in decimals)
