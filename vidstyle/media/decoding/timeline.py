@@ -28,10 +28,10 @@ Many containers and phones round timestamps to milliseconds.
 """
 _MAX_JITTER_SECONDS = Fraction(1, 20)
 """Largest offset of a frame from a constant rate that counts as jitter, however low the rate is.
-Viewers begin to notice when sound and picture are about this far apart."""
+Viewers begin to notice when audio and video are about this far apart."""
 _MAX_NOMINAL_FPS = Fraction(24)
-"""Highest frame rate by which a held frame is told from an ordinary frame. The nominal rate of a
-video with a variable rate can be several times the real rate."""
+"""Upper bound of the frame rate whose frame duration is the shortest that counts as a held frame.
+The nominal rate of a video with a variable rate can be several times the real rate."""
 _MAX_PAUSE_FRAMES = 216_000
 """Most copies that resampling may make of one frame: an hour at 60 fps. A longer pause counts as a
 wrong timestamp."""
@@ -182,7 +182,7 @@ def has_variable_rate(times: FrameTimes, rate: Fraction) -> bool:
 
 
 def find_regular_rate(times: Sequence[Fraction], rate: Fraction) -> Fraction:
-    """Returns the frames per second of a video apart from its irregular timestamps.
+    """Estimates a video's frames per second, ignoring irregular timestamps.
 
     Args:
         rate: the nominal rate, which a single irregular timestamp can falsify.

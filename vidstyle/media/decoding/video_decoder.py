@@ -74,7 +74,7 @@ _DEINTERLACE = "bwdif", "mode=send_frame:deint=interlaced"
 type _DecodedFrame = tuple[VideoFrame, Fraction]
 """A decoded frame and its sample aspect ratio (the width of a pixel over its height)."""
 type _ShownFrame = tuple[VideoFrame, Fraction, bytes | None]
-"""A `_DecodedFrame`, and the display matrix that holds for it."""
+"""A `_DecodedFrame`, with the display matrix that rotates or mirrors the frame."""
 
 
 class VideoDecoder:
@@ -244,7 +244,7 @@ class VideoDecoder:
             if not packet.is_discard:
                 decode_times.append(time)
                 if packet.pts is None:
-                    untimed.append(max(decode_times[-2:]))  # its own can be missing too
+                    untimed.append(max(decode_times[-2:]))  # the DTS can be missing too
                 else:
                     durations[start] = duration
                     edits[-1].append((time, start))
@@ -326,7 +326,7 @@ def _align_edits(edits: Sequence[Sequence[tuple[Fraction, Fraction]]]) -> list[F
 
 
 class VideoHeader(NamedTuple):
-    """What the header of a file says about its main video stream."""
+    """Properties of a file's main video stream that are known without decoding."""
 
     size: Size
     """(height, width) with square pixels, before any crop or rotation."""

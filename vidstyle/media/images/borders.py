@@ -15,8 +15,7 @@ _BORDER_TOLERANCE_GREY_LEVELS = 12
 _MAX_NESTED_BORDERS = 2
 """Number of borders around one another that are cropped, such as toolbars around a white page."""
 _MIN_DETAIL_GREY_LEVELS = 3
-"""Difference of neighbouring pixels, in 8-bit grey levels, above which an artwork has detail
-there."""
+"""Difference of neighbouring pixels, in 8-bit grey levels, above which they count as detail."""
 _MIN_DETAIL_FRACTION = 0.15
 """Fraction of the pixels with detail below which an artwork consists of flat shapes."""
 _GRAIN_SIGMA_PX = 1.5
@@ -95,11 +94,11 @@ def _measure_periodic_contrast(artwork: ImageArray) -> float:
 
 
 def _find_artwork(image: ImageArray) -> Region | None:
-    """Returns the region of a rectangular artwork on a ground of one colour, if there is one."""
+    """Returns the region of a rectangular artwork on a plain background, or None."""
     # A border covers at least one side of the image, so the plainest side has the border's colour.
     side = min(list_edges(image), key=lambda pixels: pixels.std(axis=0).max())
-    ground = np.median(side, axis=0).astype(np.int16)
-    differs = np.abs(image - ground).max(axis=2) > _BORDER_TOLERANCE_GREY_LEVELS
+    background = np.median(side, axis=0).astype(np.int16)
+    differs = np.abs(image - background).max(axis=2) > _BORDER_TOLERANCE_GREY_LEVELS
     if not differs.any():
         return None
     _, _, components, _ = cv2.connectedComponentsWithStats(differs.astype(np.uint8))

@@ -12,13 +12,13 @@ from vidstyle.media.color_spaces import to_rgb
 from vidstyle.types import AnyArray, ImageArray, ImageUint16
 
 _DEMUXERS = {"PNG": "png_pipe", "TIFF": "tiff_pipe", "JPEG2000": "j2k_pipe"}
-"""Pillow's name of a format in which FFmpeg reads deep colours → FFmpeg's name of the format."""
+"""Pillow's name of each format whose deep images FFmpeg decodes → FFmpeg's name of the demuxer."""
 _JPEG2000_HEADER_BYTES = 4096
 """Number of bytes at the start of a JPEG 2000 file that are searched for the bit depth."""
 
 
 def read_deep_pixels(path: Path, image: Image.Image) -> ImageArray | None:
-    """Returns a deep image as (H, W, 3 or 4) uint16, or None if Pillow's 8 bits have to do."""
+    """Returns a deep image as (H, W, 3 or 4) uint16, or None to read 8 bits with Pillow."""
     if is_deep_grey(image) and not image.has_transparency_data:
         return np.dstack([scale_grey(np.asarray(image), image)] * 3)
     if not _needs_ffmpeg(path, image):
@@ -50,7 +50,7 @@ def is_deep_jpeg2000(path: Path, image: Image.Image) -> bool:
 
 
 def _needs_ffmpeg(path: Path, image: Any) -> bool:
-    """Returns whether an image has deep colours, in a layout that FFmpeg decodes rightly."""
+    """Returns whether an image has deep colours, in a layout that FFmpeg decodes correctly."""
     if image.format == "PNG":
         return ";16" in str(image.tile)
     if image.format != "TIFF" or image.mode == "CMYK":

@@ -47,7 +47,7 @@ def has_square_pixels(path: Path) -> bool:
 def read_exr(path: Path) -> ImageUint16:
     """Reads an EXR image as uint16 sRGB, (H, W, 3), or (H, W, 4) with straight alpha.
 
-    Other primaries, such as those of ACES, are converted. Linear values above 1 are clipped.
+    Other primaries, such as ACES, are converted to sRGB. Linear values above 1 are clipped.
     """
     height, width = read_exr_size(path)
     file = _open_exr(path)

@@ -47,13 +47,13 @@ _ASS_TAGS = rb"(?<!\\)\{\\[^{}]*\}"
 _ASS_DRAWING = re.compile(rb"(\\p0*[1-9][^{}]*\}).*?(?=\{[^{}]*\\p0|\Z)", re.DOTALL)
 """Pattern of the end of the tags that start a drawing, and of the drawing's commands."""
 _ASS_ESCAPES = {rb"\{{}": b"{", rb"\{": b"{", rb"\}": b"}", rb"\h": "\N{NBSP}".encode()}
-"""What ASS escapes, but FFmpeg's encoders of other formats do not restore."""
+"""Escape sequences of ASS → their characters. FFmpeg's other encoders do not restore them."""
 _WEBVTT_ESCAPES = {b"&amp;": b"&amp;", b"&": b"&amp;", b"<": b"&lt;", b">": b"&gt;"}
-"""What WebVTT reads as markup, but FFmpeg's encoder does not escape."""
+"""Characters that are markup in WebVTT → their entities. FFmpeg's encoder does not escape them."""
 _SUBRIP_BRACKET = re.compile(rb"<(?!/?(?:[bius]|br ?/?|font\b[^<>]*)>)", re.IGNORECASE)
 """Pattern of a bracket that is text in SubRip. FFmpeg would drop the words up to the next `>`."""
 _BRACKET_STAND_IN = "\ufdd0".encode()
-"""A noncharacter of Unicode, which takes such a bracket's place during decoding."""
+"""Unicode noncharacter that replaces each match of `_SUBRIP_BRACKET` during decoding."""
 _TICK_SECONDS = Fraction(1, 1000)
 """Time base of converted subtitles."""
 

@@ -1,4 +1,4 @@
-"""Tells a frame that the user has painted over from a frame that has only been saved again."""
+"""Detects whether the user has painted over an exported frame, or has only saved it again."""
 
 from io import BytesIO
 from pathlib import Path

@@ -24,8 +24,8 @@ from vidstyle.types import ImageArray, Size, to_uint8
 class Paintings(UserDict[int, Any]):
     """A job's paintings by frame index, as they were when the job began. Picklable, for workers.
 
-    The paintings wait compressed in a `Spool`. After `fit`, each is read as (H, W, 3) at the render
-    size.
+    The paintings are stored as PNG in a `Spool`. After `fit`, indexing returns a painting as
+    (H, W, 3) at the render size.
 
     Args:
         images: pairs of a frame index and a painting, (h, w, 3 or 4) uint8 or uint16, in the
@@ -54,7 +54,7 @@ class Paintings(UserDict[int, Any]):
             self.data[index] = self._spool.append(cv2.imencode(".png", swap_channels(image))[1])
 
     def fit(self, render: RenderFormat, read_frame: Callable[[int], ImageArray]) -> Paintings:
-        """Returns the same paintings for frames of a format.
+        """Returns a copy of the paintings that reads each painting at the size of `render`.
 
         Args:
             read_frame: returns the input frame with an index, (H, W, 3 or 4) at the output size.
@@ -91,7 +91,7 @@ def are_all_styles(settings: Settings, mask_count: int) -> bool:
 def find_lender(shot: range, painted: Iterable[int]) -> int:
     """Returns the frame index of the painting that a shot without a style takes as its style.
 
-    That is the shot's first painting, or else the nearest.
+    The result is the shot's first painting, or else the painting nearest to the shot.
     """
     return min(sorted(painted), key=lambda index: max(shot[0] - index, index - shot[-1], 0))
 

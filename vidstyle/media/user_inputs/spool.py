@@ -11,7 +11,7 @@ from typing import Any
 from vidstyle.errors import WorkspaceError
 
 _MAX_UNSPOOLED_BYTES = 2**26
-"""Size, in bytes, up to which values wait in memory, not on disk."""
+"""Size, in bytes, up to which a spool stays in memory instead of on disk."""
 
 
 class Spool:
