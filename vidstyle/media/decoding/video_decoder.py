@@ -105,9 +105,8 @@ class VideoDecoder:
         with open_video(path) as (container, stream):
             context = stream.codec_context  # some decoders drop these tags from the frames
             self.color_tags = context.color_primaries, context.color_trc
-            self._crop = struct.unpack(
-                "<4I", context.coded_side_data.get("frame_cropping", bytes(16))
-            )
+            crop = context.coded_side_data.get("frame_cropping")
+            self._crop = struct.unpack("<4I", crop) if crop else (0, 0, 0, 0)
             self.rate = exact_rate(float(stream.guessed_rate or 25))
             self._timestamps, self._is_counted = self._scan(container, stream)
             self.has_late_streams = _has_late_streams(container)

@@ -28,7 +28,7 @@ _MAX_TIFF_DIRECTORIES = 32
 """Number of a TIFF's images that are searched for a second page. A pyramid has about ten."""
 _LIMIT_LOCK = threading.Lock()
 _previous_limits: list[int | None] = []
-"""Stack with an entry for each active `_raise_pillow_limit`. The bottom entry is the host's limit."""
+"""Stack of limits that `_raise_pillow_limit` restores, with the host's limit at the bottom."""
 
 
 @contextmanager
