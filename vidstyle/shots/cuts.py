@@ -2,8 +2,9 @@
 
 There is a cut between two frames if much of their detail finds no match, and the change stands out
 from the changes before and after. The second condition rejects fast action, though not the abrupt
-start and end of such action. Unrelated pictures need not stand out, unless they have one palette or
-one motion blur. Footage that appears at once behind a title card starts a shot too.
+start and end of such action. A change between unrelated images need not stand out, unless they
+share a palette or a motion blur. Footage that appears at once behind a title card starts a shot
+too.
 
 A shot also ends where a stable letterbox comes or goes. No other module searches for letterboxes.
 
@@ -59,23 +60,23 @@ _MIN_COLOR_RATIO = 1.45
 _MIN_PHOTO_UNMATCHED = 0.92
 """Smallest unmatched fraction among all neighbours in a series of unrelated photos."""
 _MIN_SUDDEN_CHANGE, _MIN_SUDDEN_RATIO = 12, 6
-"""A sudden change is at least this many 8-bit grey levels, and this multiple of the changes beside
-it. Such a change can be a cut although the detail matches."""
+"""Smallest sudden change, in 8-bit grey levels, and as a multiple of the neighbouring changes. A
+sudden change can be a cut although the detail matches."""
 _MAX_REFRAMED_SHARE = 0.5
-"""Largest share of the palette in the change of the colours at a cut to a closer view, unlike in a
-change of the light."""
+"""Largest ratio of the palette change to the colour change at a cut to a closer view. A change of
+the light has a higher ratio."""
 _MIN_LASTING_FRACTION = 0.8
 """Fraction of a change that must remain if a frame beside it is skipped, unlike in a flash."""
 _MIN_BLEND_SHARE, _MIN_BLEND_DIRECTNESS = 0.2, 0.95
-"""A frame is a blend of its neighbours if it takes this share of their difference to each, and the
-difference is this fraction of the two steps together."""
+"""Two limits for a frame that blends its neighbours: the smallest step to either neighbour, as a
+fraction of their difference, and that difference as a fraction of the sum of both steps."""
 _MIN_BLEND_UNMATCHED = 0.1
-"""Smallest unmatched fraction before a blended frame, up to which no later frame is read."""
+"""Smallest unmatched fraction between a blended frame and the frame before."""
 _MIN_DIM_SHOT_STD, _MIN_DIM_CUT_RATIO = 0.25, 3
 """Contrast, in 8-bit grey levels, from which a nearly black frame can begin a shot, and the factor
 by which the contrast must then have dropped at once."""
 _MIN_HOLD_SECONDS = Fraction(1, 5)
-"""Duration from which a resting picture can be a shot. Animation repeats a drawing for less."""
+"""Duration from which a resting image can be a shot. Animation repeats a drawing for less."""
 _MIN_COLOR_CHANGE = 1
 """Smallest change of the colours across a cut, in 8-bit grey levels. Grain has no match either."""
 _REACH_GROUPS = 3
@@ -96,7 +97,7 @@ class _FrameGroup:
 
     frames: list[Frame]
     thumbnail: Thumbnail
-    """Thumbnail of the first frame. A group that starts blank keeps that of the group before."""
+    """Thumbnail of the first frame. If that frame is blank, the previous group's thumbnail."""
     lines: LineGreyLevels
     """The grey levels of the rows and columns of the group's first frame, to find a letterbox."""
     seconds: Fraction = Fraction(0)
@@ -110,11 +111,18 @@ class _FrameGroup:
 
 
 class _Window:
-    """The groups around one group, by their relative positions. Later ones are read on demand."""
+    """The groups around one group, by their relative positions. Later groups are read lazily."""
 
     def __init__(self, groups: Iterator[_FrameGroup]) -> None:
         self._groups = groups
         self._held: dict[int, _FrameGroup] = {}
+
+    def __iter__(self) -> Iterator[_FrameGroup]:
+        """Yields each group while that group is at position 0."""
+        while self.has(0):
+            yield self[0]
+            self._held = {n - 1: group for n, group in self._held.items() if n > -_REACH_GROUPS}
+            self._held[-1] = replace(self[-1], frames=[])  # frames can be large
 
     def __getitem__(self, position: int) -> _FrameGroup:
         return self._held[position]
@@ -125,11 +133,6 @@ class _Window:
         count = max(max(positions) + 1 - following, 0)
         self._held.update(enumerate(islice(self._groups, count), following))
         return self._held.keys() >= {*positions}
-
-    def advance(self) -> None:
-        """Moves the window on by one group."""
-        self._held = {n - 1: group for n, group in self._held.items() if n > -_REACH_GROUPS}
-        self._held[-1] = replace(self._held[-1], frames=[])  # frames can be large
 
 
 def split_shots(frames: Iterable[Frame], runs_ahead: bool = False) -> Iterator[Shot]:
@@ -146,8 +149,8 @@ def split_shots(frames: Iterable[Frame], runs_ahead: bool = False) -> Iterator[S
         runs_ahead: whether a pool measures the frames, which adds a frame of lookahead per thread.
     """
     singles = (parallel_map if runs_ahead else map)(_measure_frame, frames)
-    groups = _mark_cuts(_group_duplicates(singles))
-    shots = groupby(_assign_cuts(groups), key=lambda pair: (pair[0], pair[1].section))
+    marked = _assign_cuts(_Window(_group_duplicates(singles)))
+    shots = groupby(marked, key=lambda pair: (pair[0], pair[1].section))
     previous = _Cut(0, "")
     for index, ((cut, _), members) in enumerate(shots):
         shot = (frame for _, frame in members)
@@ -157,56 +160,46 @@ def split_shots(frames: Iterable[Frame], runs_ahead: bool = False) -> Iterator[S
         previous = cut
 
 
-def _assign_cuts(groups: Iterator[_FrameGroup]) -> Iterator[tuple[_Cut, Frame]]:
+def _assign_cuts(window: _Window) -> Iterator[tuple[_Cut, Frame]]:
     """Yields every frame, with its letterbox, and the last cut that was detected before it."""
     cut = _Cut(0, "")
-    previous = None
     area = None  # the region inside the shot's letterbox, if the shot has one
     has_moving_letterbox = False
-    ahead = [*islice(groups, 1)]
-
-    def read_window(group: _FrameGroup) -> list[LineGreyLevels]:
-        """Returns the lines of a group, and of those in the next `STABLE_LETTERBOX_FRAMES`."""
-        count = sum(len(pending.frames) for pending in (group, *ahead))
-        while count < STABLE_LETTERBOX_FRAMES and (later := next(groups, None)):
-            ahead.append(later)
-            count += len(later.frames)
-        return [pending.lines for pending in (group, *ahead)]
-
-    while ahead:
-        group = ahead.pop(0)
-        ahead = ahead or [*islice(groups, 1)]
-        following = ahead[0] if ahead else None
-        pair = group.lines, (following or group).lines  # a single frame may be a flash
-        reason = group.cut_reason
+    for group in window:
+        reason = group.cut_reason = _find_cut(window)
+        following = window[1] if window.has(1) else group
+        pair = group.lines, following.lines  # a single frame may be a flash
         if reason or (area and all(fills_letterbox(lines, area) for lines in pair)):
             reason, area, has_moving_letterbox = reason or "the letterbox goes", None, False
         own_area = None if has_moving_letterbox else find_active_area(group.lines)
         if own_area and own_area != area and not fills_letterbox(pair[1], own_area):
-            letterbox_comes = previous is not None and fills_letterbox(previous.lines, own_area)
+            letterbox_comes = window.has(-1) and fills_letterbox(window[-1].lines, own_area)
             # A subtitle or a dark scene can hide the bars of one axis at first.
             both = own_area if area is None or letterbox_comes else join_areas(area, own_area)
             if both != area:
-                has_moving_letterbox = does_letterbox_move(read_window(group))
+                has_moving_letterbox = does_letterbox_move(_read_lines_ahead(window))
                 if not has_moving_letterbox:
                     reason, area = reason or letterbox_comes * "a letterbox comes", both
-        previous = group
         if reason and group.frames[0].detect_cuts:
             cut = _Cut(cut.number + 1, reason)
         for frame in group.frames:
             yield cut, replace(frame, active_area=area) if area else frame
 
 
-def _mark_cuts(groups: Iterator[_FrameGroup]) -> Iterator[_FrameGroup]:
-    """Sets `cut_reason` of each group."""
-    window = _Window(groups)
-    while window.has(0):
-        if window.has(-1) and not (window[-1].cut_reason and _is_blend(window, -1)):
-            window[0].cut_reason = _explain_cut(window, 0) or (
-                _explain_cut(window, 1) if _is_blend(window, 0) else ""
-            )
-        yield window[0]
-        window.advance()
+def _read_lines_ahead(window: _Window) -> Iterator[LineGreyLevels]:
+    """Yields the lines of the groups that hold the next `STABLE_LETTERBOX_FRAMES` frames."""
+    position = frame_count = 0
+    while frame_count < STABLE_LETTERBOX_FRAMES and window.has(position):
+        yield window[position].lines
+        frame_count += len(window[position].frames)
+        position += 1
+
+
+def _find_cut(window: _Window) -> str:
+    """Returns why a cut precedes the group at position 0, or "" if no cut does."""
+    if not window.has(-1) or (window[-1].cut_reason and _is_blend(window, -1)):
+        return ""
+    return _explain_cut(window, 0) or (_explain_cut(window, 1) if _is_blend(window, 0) else "")
 
 
 def _explain_cut(window: _Window, later: int) -> str:
@@ -292,7 +285,7 @@ def _is_blend(window: _Window, position: int) -> bool:
 
 
 def _measure_beside(window: _Window, pair: tuple[int, int], position: int) -> float:
-    """Returns the unmatched fraction of a pair, or within its group at `position` if that lasts."""
+    """Returns a pair's unmatched fraction, or the fraction within a held group at `position`."""
     group = window[position]
     if group.seconds < _MIN_HOLD_SECONDS:
         return _measure_pair(window, *pair)
