@@ -14,12 +14,7 @@ lower power, a starry sky would count as black."""
 
 def is_black(image: ImageUint8) -> bool:
     """Returns whether even the highlights of an image, (H, W) or (H, W, 3), are black."""
-    return is_black_highlight(measure_highlight(image))
-
-
-def is_black_highlight(grey_level: float) -> bool:
-    """Returns whether an image is black, given the image's grey level from `measure_highlight`."""
-    return grey_level <= MAX_BLACK_LEVEL
+    return measure_highlight(image) <= MAX_BLACK_LEVEL
 
 
 def measure_highlight(image: ImageUint8) -> float:

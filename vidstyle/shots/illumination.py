@@ -33,7 +33,7 @@ from vidstyle.flow.estimators import DIS_MIN_SIDE_PX
 from vidstyle.ops.filters import gaussian_blur, max_channel
 from vidstyle.ops.resize import resize, shrink
 from vidstyle.ops.warp import out_of_view_mask, sample
-from vidstyle.shots.black import is_black_highlight, measure_highlight
+from vidstyle.shots.black import MAX_BLACK_LEVEL, measure_highlight
 from vidstyle.shots.likeness import MAX_BLANK_STD
 from vidstyle.types import AnyArray, FloatArray, Frame, ImageUint8
 
@@ -213,7 +213,7 @@ def _compare_thumbnails(pair: tuple[Any, ...]) -> tuple[Any, ...]:
     steps = _measure_step(thumbnail, earlier) if previous else (0, 0)
     contrast, background = measure_contrast(thumbnail), np.median(thumbnail)
     deviation = np.abs(thumbnail - np.median(thumbnail, axis=(0, 1))).mean()
-    levels = contrast, background, deviation, highlight, is_black_highlight(highlight)
+    levels = contrast, background, deviation, highlight, highlight <= MAX_BLACK_LEVEL
     return steps, _measure_mean(thumbnail), _measure_mean(earlier), levels
 
 

@@ -20,13 +20,13 @@ MAX_NOISE_GREY_LEVELS = 0.5
 _THUMBNAIL_SIZE = 72, 128
 """(height, width) of the thumbnail of a landscape frame, in pixels."""
 _CELL_PX = 4
-"""Side of the cells of a thumbnail by which colours are compared."""
+"""Side, in a thumbnail's pixels, of the cells whose mean colours are compared."""
 _DETAIL_SIGMAS_PX = 0.6, 1.5
 """Sigmas of the two Gaussians between which a thumbnail's detail lies."""
 _WINDOW_SIGMA_PX = 3
 """Sigma of the Gaussian window in which detail is correlated."""
 _MIN_MATCH_CORRELATION, _MIN_REST_CORRELATION = 0.6, 0.9
-"""Local correlation from which detail matches, and from which it rests if it has not moved."""
+"""Smallest local correlations of detail that matches after alignment, and of detail at rest."""
 _REST_WEIGHT = 0.2
 """Weight of resting detail in the textured area. With 0, a new subtitle would be a cut."""
 _NEGLIGIBLE_UNMATCHED = 0.05
@@ -36,7 +36,7 @@ _PRIOR_AREA_PX = 100
 _MAX_UNCHANGED_FRACTION = 0.9
 """Fraction of unchanged pixels above which the background is still there, as on a black stage."""
 _MAX_FIGURE_RECOLORING = 0.12
-"""Largest share of the palette in the change of the colours, if a figure has only jumped."""
+"""Largest ratio of the palette change to the colour change if a figure has only jumped."""
 _MIN_CARD_FLATNESS = 0.75
 """Smallest fraction of a card, such as a title on black, that has one grey level. The bars beside
 an upright video take 0.68."""
@@ -67,7 +67,7 @@ class Thumbnail(NamedTuple):
 
     @property
     def smear(self) -> complex:
-        """How much of the detail runs one way, from 0 to 1, with twice that way's angle."""
+        """The detail's orientation: its coherence in [0, 1] as magnitude, and twice its angle."""
         gradients = np.diff(self.detail, axis=1)[1:] + 1j * np.diff(self.detail, axis=0)[:, 1:]
         return complex((gradients**2).sum() / ((np.abs(gradients) ** 2).sum() + 1e-3))
 
@@ -78,8 +78,8 @@ def count_cell_rows(size: Size) -> int:
 
 
 def _choose_size(size: Size) -> Size:
-    height, width = _THUMBNAIL_SIZE
-    return (height, width) if size[0] <= size[1] else (width, height)
+    """Returns the size of the thumbnail of a landscape or an upright frame."""
+    return _THUMBNAIL_SIZE if size[0] <= size[1] else _THUMBNAIL_SIZE[::-1]
 
 
 def make_thumbnail(image: ImageUint8) -> Thumbnail:
@@ -119,7 +119,7 @@ def measure_unmatched(first: Thumbnail, second: Thumbnail) -> float:
 
 
 def _follow_flow(earlier: FloatArray, later: FloatArray) -> FloatArray:
-    """Warps the detail of a thumbnail to that of a later one, along the optical flow."""
+    """Aligns an earlier thumbnail's detail with a later thumbnail's detail by optical flow."""
     estimator: Any = cv2.DISOpticalFlow.create(cv2.DISOPTICAL_FLOW_PRESET_ULTRAFAST)
     estimator.setFinestScale(1)
     images = (cv2.convertScaleAbs(detail, alpha=50, beta=128) for detail in (later, earlier))
@@ -129,7 +129,7 @@ def _follow_flow(earlier: FloatArray, later: FloatArray) -> FloatArray:
 
 
 def _follow_pan(earlier: FloatArray, later: FloatArray) -> FloatArray:
-    """Shifts the detail of a thumbnail to that of a later one, further than the flow reaches."""
+    """Aligns an earlier thumbnail's detail by one shift, which reaches further than the flow."""
     (x, y), _ = cv2.phaseCorrelate(earlier, later)
     return np.asarray(cv2.warpAffine(earlier, np.array([[1, 0, x], [0, 1, y]]), later.shape[::-1]))
 
@@ -145,7 +145,7 @@ def measure_palette_change(first: Thumbnail, second: Thumbnail) -> float:
 
 
 def keeps_background(first: Thumbnail, second: Thumbnail) -> bool:
-    """Returns whether the background rests, and a figure is small or takes its colours along."""
+    """Returns whether only a figure changes: a small figure, or a figure that keeps its colours."""
     unchanged = (np.abs(first.grey - second.grey) <= MAX_NOISE_GREY_LEVELS).mean()
     limit = _MAX_FIGURE_RECOLORING * measure_color_change(first, second)
     has_jumped = unchanged > 1 / 2 and measure_palette_change(first, second) < limit

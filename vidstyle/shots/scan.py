@@ -10,7 +10,7 @@ import numpy as np
 from vidstyle.config.settings import Settings
 from vidstyle.config.values import FLOW_ESTIMATORS
 from vidstyle.progress import timed
-from vidstyle.shots.black import MAX_BLACK_LEVEL, is_black_highlight, measure_highlight
+from vidstyle.shots.black import MAX_BLACK_LEVEL, measure_highlight
 from vidstyle.shots.cuts import split_shots
 from vidstyle.shots.illumination import (
     MIN_MEASURED_HIGHLIGHT,
@@ -139,7 +139,7 @@ def cut_after_leader(frames: Iterable[Frame]) -> Iterator[Frame]:
             part_start = float(frame.time)
             max_highlight = min(highlight + _MAX_LEADER_RISE_GREY_LEVELS, MAX_BLACK_LEVEL)
         yield replace(frame, section=frame.section + cuts)
-        if not is_black_highlight(highlight):
+        if highlight > MAX_BLACK_LEVEL:
             break
     for frame in frames:
         yield replace(frame, section=frame.section + cuts)

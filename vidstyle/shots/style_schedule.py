@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from copy import copy
+from dataclasses import dataclass
 from fractions import Fraction
 from itertools import compress
 
@@ -12,12 +13,13 @@ import torch
 from vidstyle.config.settings import Settings
 from vidstyle.config.values import NO_STYLE, Position, schedule_entries
 from vidstyle.ops.style_blend import StyleBlend
-from vidstyle.types import FloatArray, Frame, MaskReader, Size
+from vidstyle.types import Frame, MaskReader, Size
 
 _RISE_DISTANCE_PER_SIGMA = 2.56
 """Distance, in standard deviations, over which a Gaussian-blurred edge rises from 10 % to 90 %."""
 
 
+@dataclass(eq=False)
 class StyleSchedule:
     """Provides the style weights and style masks of each frame. Frames may come in any order.
 
@@ -37,24 +39,18 @@ class StyleSchedule:
         has_filmed_entries: whether `style_schedule` shows the footage as filmed at some time.
     """
 
-    def __init__(
-        self,
-        settings: Settings,
-        num_styles: int,
-        masks: Sequence[MaskReader] = (),
-        rate: Fraction = Fraction(1),
-        start: Fraction = Fraction(0),
-        output_size: Size | None = None,
-        times: Sequence[Fraction] = (),
-    ) -> None:
-        self._times = times
+    settings: Settings
+    num_styles: int
+    masks: Sequence[MaskReader] = ()
+    rate: Fraction = Fraction(1)
+    start: Fraction = Fraction(0)
+    output_size: Size | None = None
+    times: Sequence[Fraction] = ()
+
+    def __post_init__(self) -> None:
+        settings, num_styles, masks = self.settings, self.num_styles, self.masks
         self._shown = [[style] for style in range(num_styles)]
-        """For each style that is shown, its positions in the weights. A schedule can repeat it."""
-        self.output_size = output_size
-        self._settings = settings
-        self._readers = masks
-        self._rate = rate
-        self._start = start
+        """The positions in the weights of each style that is shown. A schedule can repeat styles."""
         self._weights = settings.blend_weights(num_styles, len(masks))
         entries = schedule_entries(settings.style_schedule)
         self._style_starts = [start for start, _ in entries]
@@ -72,7 +68,7 @@ class StyleSchedule:
         return [self._weigh(index, self._find_time(index))[1] for index in indices]
 
     def measure_paint(self, frame: Frame) -> float:
-        """Returns how far a frame has faded from the footage as filmed, 0, to its styles, 1."""
+        """Returns the progress of a frame's fade from the footage as filmed, 0, to its styles, 1."""
         return self._weigh(frame.index, frame.time)[1]
 
     def list_shown(self, indices: range) -> list[int]:
@@ -85,7 +81,7 @@ class StyleSchedule:
 
         A style that is not shown would still affect the frames, through the pruning of the network.
         """
-        paths = self._settings.scheduled_paths
+        paths = self.settings.scheduled_paths
         positions: dict[object, list[int]] = {}
         for style in self.list_shown(indices):
             positions.setdefault(paths[style] if paths else style, []).append(style)
@@ -109,7 +105,7 @@ class StyleSchedule:
         shown = tuple(sum(weights[style] for style in group) for group in self._shown)
         if not any(shown):  # the first frame, into which a loop ends, can show other styles
             shown = tuple(1 / len(shown) for _ in shown)
-        if not self._readers:
+        if not self.masks:
             return StyleBlend(shown)
         masks = self._read_masks(frame)
         if self._style_starts:
@@ -118,14 +114,15 @@ class StyleSchedule:
 
     def _read_masks(self, frame: Frame) -> torch.Tensor:
         """Returns a frame's masks, (N, 1, H, W), including the mask of a background style."""
-        masks = np.stack([read(frame) for read in self._readers])
+        masks = np.stack([read(frame) for read in self.masks])
         masks = masks.clip(0, 1)  # an enlarged mask overshoots, and no weight may be negative
-        if self._settings.mask_invert:
+        if self.settings.mask_invert:
             masks = 1 - masks
-        if self._settings.mask_feather:
+        if self.settings.mask_feather:
             size = masks.shape[1:]
-            scale = max(size) / max(self.output_size or size)
-            masks = _feather(masks, scale * self._settings.mask_feather)
+            width_px = max(size) / max(self.output_size or size) * self.settings.mask_feather
+            sigma, border = width_px / _RISE_DISTANCE_PER_SIGMA, cv2.BORDER_REPLICATE
+            masks = np.stack([cv2.GaussianBlur(x, (0, 0), sigma, borderType=border) for x in masks])
         masks = masks / np.maximum(masks.sum(axis=0), 1)
         if self._has_background_style:
             background = 1 - masks.sum(axis=0, keepdims=True)
@@ -133,16 +130,16 @@ class StyleSchedule:
         return torch.from_numpy(masks)[:, None]
 
     def _find_time(self, index: int) -> Fraction:
-        return self._times[index] if self._times else self._start + index / self._rate
+        return self.times[index] if self.times else self.start + index / self.rate
 
     def _weigh(self, index: int, time: Fraction) -> tuple[tuple[float, ...], float]:
-        """Returns a frame's style weights, which are all 0 if it is filmed, and `measure_paint`.
+        """Returns a frame's style weights, all 0 for footage as filmed, and its `measure_paint`.
 
         In the order of their times, the entries fade in linearly over `style_fade` seconds.
         """
         if not self._style_starts:
             return self._weights, 1.0
-        fade = self._settings.style_fade
+        fade = self.settings.style_fade
         elapsed = [self._seconds_since(start, index, time) for start in self._style_starts]
         weights = [1.0] + [0.0] * (len(elapsed) - 1)
         for entry in sorted(range(1, len(elapsed)), key=lambda entry: -elapsed[entry]):
@@ -156,14 +153,6 @@ class StyleSchedule:
     def _seconds_since(self, start: Position, index: int, time: Fraction) -> float:
         """Returns the seconds from a schedule position to a frame; negative before the position."""
         if start.frames is not None:
-            return float((index - start.frames) / self._rate)
-        elapsed = time - self._start - start.seconds
+            return float((index - start.frames) / self.rate)
+        elapsed = time - self.start - start.seconds
         return round(float(elapsed), 6)
-
-
-def _feather(masks: FloatArray, width: float) -> FloatArray:
-    """Blurs masks, (N, H, W), so that edges rise from 10 % to 90 % over `width` pixels."""
-    sigma = width / _RISE_DISTANCE_PER_SIGMA
-    return np.stack(
-        [cv2.GaussianBlur(mask, (0, 0), sigma, borderType=cv2.BORDER_REPLICATE) for mask in masks]
-    )
