@@ -4,7 +4,7 @@ import pytest
 import torch
 from torch.nn import functional
 
-from vidstyle.networks.convolution import FrozenConvolution
+from vidstyle.networks.vgg import FrozenConvolution
 from vidstyle.ops.filters import box_blur
 from vidstyle.ops.resize import resize
 

@@ -18,12 +18,13 @@ import torch
 from PIL import Image
 from torch import Tensor
 
-from vidstyle.networks.convolution import FrozenConvolution
-from vidstyle.networks.vgg import VGG, Convolutions, Features, pool_before
+from vidstyle.networks.vgg import VGG, Convolutions, Features, FrozenConvolution, pool_before
 from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.resize import blur, resize, shrink, size_of
 from vidstyle.types import NetworkWidth
 
+_PORTRAIT_FILE = Path(__file__).with_name("face.jpg")
+"""A crop of NASA's portrait of Eileen Collins, on which every pruned network is calibrated."""
 _KEPT_FRACTIONS = {"half": 0.5, "quarter": 0.25}
 """Fraction of each layer's channels that a pruned network keeps, by the network's width."""
 _RIDGE = 2e-3
@@ -57,8 +58,9 @@ def calibrate(network: VGG, styles: Sequence[Tensor], last_layer: str) -> list[F
         styles: the style images, each (1, 3, H, W) in [0, 1], on the CPU.
     """
     small = [shrink(style, _CALIBRATION_SIDE_PX, min_side=32) for style in styles]
-    images = [shrink(_read_portrait(), _CALIBRATION_SIDE_PX), *small]
-    return [_trace(network, image, last_layer) for image in images]
+    with Image.open(_PORTRAIT_FILE, formats=["JPEG"]) as file:
+        portrait = shrink(to_tensor(np.asarray(file.convert("RGB"))), _CALIBRATION_SIDE_PX)
+    return [_trace(network, image, last_layer) for image in (portrait, *small)]
 
 
 def prune(network: VGG, traces: Sequence[Features], width: NetworkWidth) -> VGG:
@@ -106,12 +108,6 @@ def _trace(network: VGG, image: Tensor, last_layer: str) -> Features:
     """Returns an image, (1, 3, H, W) on the CPU, as "input", and its activations up to a layer."""
     layers = [name for name in network.convolutions if name <= last_layer]
     return {"input": image, **network(image.to(network.device), layers)}
-
-
-def _read_portrait() -> Tensor:
-    """Reads a crop of NASA's portrait of Eileen Collins, as (1, 3, H, W) in [0, 1]."""
-    with Image.open(Path(__file__).with_name("face.jpg"), formats=["JPEG"]) as file:
-        return to_tensor(np.asarray(file.convert("RGB")))
 
 
 def _make_faint_copy(style: Tensor) -> Tensor:

@@ -10,7 +10,7 @@ from torch.nn import functional
 
 from vidstyle.concurrency import stop_if_abandoned
 from vidstyle.errors import UsageError
-from vidstyle.networks.convolution import FrozenConvolution
+from vidstyle.ops.layers import replicate_border, to_convolution_layout
 from vidstyle.ops.resize import divide_size
 from vidstyle.types import NetworkWidth, Size
 
@@ -24,6 +24,25 @@ _AVERAGE_POOLING_GAIN = 2.0
 _MAX_CACHED_COPIES = 4
 """Most bfloat16 copies of networks that `copy_to_bfloat16` keeps in its cache. Every job prunes
 networks of its own, so without a limit the cache would grow with each job in a process."""
+
+
+class FrozenConvolution(torch.nn.Module):
+    """A 3 × 3 convolution layer with replicate padding, whose weights get no gradient.
+
+    `weight` is (C_out, C_in, 3, 3), and `bias` is (C_out,) on the same device.
+    """
+
+    weight: Tensor
+    bias: Tensor
+
+    def __init__(self, weight: Tensor, bias: Tensor) -> None:
+        super().__init__()
+        self.register_buffer("weight", to_convolution_layout(weight), persistent=False)
+        self.register_buffer("bias", bias, persistent=False)
+
+    def forward(self, image: Tensor) -> Tensor:
+        """Convolves an image, (N, C_in, H, W), and returns (N, C_out, H, W)."""
+        return functional.conv2d(replicate_border(image), self.weight, self.bias)
 
 
 class VGG(torch.nn.Module):

@@ -11,6 +11,7 @@ from typing import Any
 from urllib.request import getproxies
 from zlib import crc32
 
+import huggingface_hub as hub
 import torch
 from safetensors import safe_open
 from torch import Tensor
@@ -40,21 +41,15 @@ _CHECKSUMS = {HUB_MODELS["vgg16"][1]: 63181254397, HUB_DINOV2[1]: 475397869187}
 read. Hashing the whole file of VGG in every run would take a second."""
 _NAMES = {"vgg19": "VGG-19", "vgg16": "VGG-16"}
 """The spelling of each model's name in messages."""
-_LAYERS = {
-    "vgg19": VGG_LAYERS,
-    "vgg16": tuple(layer for layer in VGG_LAYERS if not layer.endswith("_4")),
-}
-"""The layer names of each model, from shallow to deep."""
 _CAFFE_BIASES = {"vgg19": (0.7302, 0.0649, 0.0343), "vgg16": (0.7343, 0.0934, 0.0678)}
 """First three biases of the first convolution in each model's original Caffe weights. The biases
 identify these weights, which expect BGR in [0, 255]."""
-with default_torch_state():  # this module is imported on first use
-    _CAFFE_MEAN = torch.tensor([123.68, 116.779, 103.939]) / 255
-    """Mean colour that is subtracted from the input of the Caffe weights, as RGB in [0, 1]."""
-    _IMAGENET_MEAN = torch.tensor([0.485, 0.456, 0.406])
-    """Mean of ImageNet's R, G and B in [0, 1], for normalising a network's input."""
-    _IMAGENET_STD = torch.tensor([0.229, 0.224, 0.225])
-    """Standard deviation of ImageNet's R, G and B in [0, 1], for normalising a network's input."""
+_CAFFE_MEAN = 123.68, 116.779, 103.939
+"""Mean colour that is subtracted from the input of the Caffe weights, as RGB in [0, 255]."""
+_IMAGENET_MEAN = 0.485, 0.456, 0.406
+"""Mean of ImageNet's R, G and B in [0, 1], for normalising a network's input."""
+_IMAGENET_STD = 0.229, 0.224, 0.225
+"""Standard deviation of ImageNet's R, G and B in [0, 1], for normalising a network's input."""
 _BUSY_STATUSES = frozenset([408, 429, *range(500, 600)])
 """HTTP status codes of a passing fault of the hub."""
 _ABSENT_STATUSES = frozenset([403, 404])
@@ -98,8 +93,7 @@ def load_dinov2(depth: int, dtype: torch.dtype, device: torch.device) -> DINOv2:
 
 def normalize_imagenet(image: Tensor) -> Tensor:
     """Standardises an image, (N, 3, H, W) in [0, 1], with the ImageNet statistics."""
-    statistics = _IMAGENET_MEAN, _IMAGENET_STD
-    mean, std = (channel_values(tuple(values.tolist()), image.device) for values in statistics)
+    mean, std = (channel_values(values, image.device) for values in (_IMAGENET_MEAN, _IMAGENET_STD))
     return (image - mean) / std
 
 
@@ -108,8 +102,6 @@ def normalize_imagenet(image: Tensor) -> Tensor:
 
 def is_offline() -> bool:
     """Returns whether the user has chosen, by `HF_HUB_OFFLINE=1`, to do with the cached models."""
-    import huggingface_hub as hub  # slow to import
-
     return hub.constants.HF_HUB_OFFLINE
 
 
@@ -118,7 +110,7 @@ def _prefer_vgg19() -> str:
     """Returns "vgg19", or "vgg16" with a warning if VGG-19 is neither cached nor on offer.
 
     Raises:
-        WeightsError: the download has failed in another way, which must not decide the look.
+        WeightsError: the download has failed in another way, which must not choose the network.
     """
     try:
         _download("vgg19")
@@ -202,8 +194,6 @@ def download_file(repository: str, name: str, revision: str) -> Path:
     A file that is not cached is downloaded, with a progress bar, and verified. Errors of
     `huggingface_hub` and of its HTTP client are passed on.
     """
-    import huggingface_hub as hub  # slow to import
-
     if cached := _find_cached(repository, name, revision):
         return cached
     # Without a connection, this request fails at once, whereas the download would be retried.
@@ -222,16 +212,12 @@ def download_file(repository: str, name: str, revision: str) -> Path:
 
 def _request_etag(repository: str, name: str, revision: str) -> str:
     """Asks the hub for the checksum of a repository's file."""
-    import huggingface_hub as hub  # slow to import
-
     url = hub.hf_hub_url(repository, name, revision=revision)
     return hub.get_hf_file_metadata(url, timeout=hub.constants.HF_HUB_ETAG_TIMEOUT).etag or ""
 
 
 def _find_cached(repository: str, name: str, revision: str) -> Path | None:
     """Returns the path of a repository's file if the Hugging Face cache has that file."""
-    import huggingface_hub as hub  # slow to import
-
     cached = hub.try_to_load_from_cache(repository, name, revision=revision)
     return Path(cached) if isinstance(cached, str) else None
 
@@ -270,8 +256,9 @@ def _load_file(path: Path, device: torch.device, *_version: object) -> VGG:
     with _report_damage(path):
         state = _read_state(path)
         model = "vgg19" if "features.34.weight" in state else "vgg16"
+        layers = [name for name in VGG_LAYERS if model == "vgg19" or not name.endswith("_4")]
         convolutions: Convolutions = {}
-        for index, layer in enumerate(_LAYERS[model]):
+        for index, layer in enumerate(layers):
             # A ReLU follows each convolution, and a pooling layer each block.
             key = f"features.{2 * index + block_of(layer) - 1}"
             convolutions[layer] = state[f"{key}.weight"].float(), state[f"{key}.bias"].float()
@@ -340,8 +327,8 @@ def _fold_normalization(weight: Tensor, bias: Tensor, model: str) -> tuple[Tenso
     """
     if torch.allclose(bias[:3], torch.tensor(_CAFFE_BIASES[model]), atol=1e-3):
         scaled = 255 * weight.flip(1)
-        mean = _CAFFE_MEAN
+        mean = torch.tensor(_CAFFE_MEAN) / 255
     else:
-        scaled = weight / _IMAGENET_STD[:, None, None]
-        mean = _IMAGENET_MEAN
+        scaled = weight / torch.tensor(_IMAGENET_STD)[:, None, None]
+        mean = torch.tensor(_IMAGENET_MEAN)
     return scaled, bias - scaled.sum(dim=(2, 3)) @ mean
