@@ -9,6 +9,7 @@ from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
 from contextlib import closing
 from copy import copy
 from functools import cached_property, lru_cache, partial
+from itertools import starmap, zip_longest
 from pathlib import Path
 from typing import Self
 
@@ -50,7 +51,7 @@ _MAX_BLANK_STD = 10
 """Largest standard deviation of a blank frame, in 8-bit grey levels. `--recolor-style` skips blank
 frames, which are too flat to take colours from."""
 _CACHED_ANALOGIES = 3
-"""Number of paintings whose search index is kept: a frame's two, and the keyframe thread's."""
+"""Number of paintings whose search index is kept: two for a frame, and one for the next keyframe."""
 _MPS_CACHE_FRAMES = 50
 """Number of frames after which the cache of an MPS device is emptied. The cache keeps a compiled
 graph for every tensor shape, without a limit (pytorch/pytorch#181485)."""
@@ -68,7 +69,7 @@ def _pass_through(frames: Iterable[Frame]) -> Iterable[StylizedFrame]:
 
 
 class LookEngines:
-    """The engine of each look of a job. Only two keep their features, which bounds the memory.
+    """The engine of each look of a job. Only two engines keep their features, to bound memory.
 
     Args:
         engines: an engine for each result of `Settings.list_looks`. Equal looks should share one.
@@ -207,14 +208,11 @@ class Engine:
             styles = [self.styles[position] for position in shown]
         else:
             styles = [self._recolor(paintings[find_lender(shot, paintings)])]
-        engine = self._latest
-        is_alike = engine is not None and len(engine.styles) == len(styles)
-        if engine is None or not (
-            is_alike and all(map(np.array_equal, engine.styles, styles, strict=True))
-        ):
-            engine = self._latest = self.with_styles(styles)
-            engine.load_networks()
-        return engine
+        pairs = zip_longest(self._latest.styles if self._latest else [], styles)
+        if self._latest is None or not all(starmap(np.array_equal, pairs)):
+            self._latest = self.with_styles(styles)
+            self._latest.load_networks()
+        return self._latest
 
     def _run_driver(
         self, frames: Iterable[Frame], scan: ShotScan, context: ShotContext, bounds: SegmentBounds
@@ -276,7 +274,13 @@ class Engine:
                 )
                 styles[index] = self._artworks[index]
             self._cropped_engines[to_crop] = self.with_styles(styles)
-        return self._cropped_engines[to_crop]._recolor_styles(palette)
+        cropped = self._cropped_engines[to_crop]
+        if palette is None or not self.settings.recolor_style:
+            return cropped
+        engine = cropped.with_styles([])
+        engine._palette = palette.rgb
+        engine.styles = [*map(engine._recolor, cropped.styles)]
+        return engine
 
     @cached_property
     def _artworks(self) -> list[ImageArray]:
@@ -287,15 +291,6 @@ class Engine:
     def _cropped_engines(self) -> dict[tuple[int, ...], Engine]:
         """The cache of `prepare_styles`, by the indices of the styles that are cropped."""
         return {}
-
-    def _recolor_styles(self, palette: Frame | None) -> Self:
-        """Returns a copy whose styles have the colours of a frame, if `recolor_style` is on."""
-        if palette is None or not self.settings.recolor_style:
-            return self
-        engine = self.with_styles([])
-        engine._palette = palette.rgb
-        engine.styles = [*map(engine._recolor, self.styles)]
-        return engine
 
     def _recolor(self, style: ImageArray) -> ImageArray:
         if self._palette is None:

@@ -26,7 +26,7 @@ def match_skin_hue(frame: Tensor) -> Tensor:
     unstylized, (1, 3, H, W) in [0, 1].
     """
     hue, saturation, value = convert_colors(frame.clamp(0, 1), "hsv").chunk(3, dim=1)
-    saturation = saturation * value / (value + 0.1)  # that of nearly black pixels is noise
+    saturation = saturation * value / (value + 0.1)  # nearly black pixels have only noise
     hue_distance = (hue - _HUE_DEGREES).abs()
     hue_distance = torch.minimum(hue_distance, 360 - hue_distance) / _HUE_RADIUS_DEGREES
     hue_match = (-hue_distance.square().square().clamp(max=30)).exp()  # denormal numbers are slow

@@ -222,8 +222,8 @@ def _find_shapes(image: ImageUint8, rows: slice) -> Iterator[_Shape]:
     """Yields the light, thin and sharp shapes of a letter's size in some rows of an image."""
     lowest_px, highest_px = np.multiply(_HEIGHT_FRACTIONS, max(image.shape))
     image = image[rows]
-    ground = remove_strokes(image, highest_px / (2 * _MIN_HEIGHT_STROKE_WIDTHS))
-    is_thin = cv2.subtract(image, ground) >= MIN_STEP_GREY_LEVELS
+    background = remove_strokes(image, highest_px / (2 * _MIN_HEIGHT_STROKE_WIDTHS))
+    is_thin = cv2.subtract(image, background) >= MIN_STEP_GREY_LEVELS
     mask = (is_thin & (image >= _MIN_GREY_LEVELS[0])).view(np.uint8)
     labels, stats, sharpness = label_shapes(mask, image, image, MIN_STEP_GREY_LEVELS)
     _, tops, _, heights, _ = stats.T

@@ -33,8 +33,8 @@ something of its own colour."""
 def trace_strokes(channel: ImageUint8, line: TextLine) -> tuple[AnyArray, AnyArray]:
     """Returns the rows and columns of all strokes of a line, in one channel of a frame, (H, W).
 
-    The line goes on as far as shapes of its lettering follow. Dots, accents and letters on a ground
-    of little contrast belong to it. Wider, softer or crossing shapes do not.
+    The line goes on as far as shapes of its lettering follow. Dots, accents and letters with little
+    contrast belong to the line. Wider, softer or crossing shapes do not.
     """
     rows, columns = _trace_band(channel, line)
     if len(rows) and np.ptp(columns) > line.length + line.height:
@@ -81,7 +81,7 @@ def _trace_band(channel: ImageUint8, line: TextLine) -> tuple[AnyArray, AnyArray
 
 def _find_strokes(image: ImageUint8, line: TextLine) -> BoolMask:
     """Returns the pixels of an image that have the grey level and the width of a line's strokes."""
-    ground = remove_strokes(image, line.stroke_width + 1).astype(np.float32)
-    contrast = np.maximum(line.level - ground, _MIN_FAINT_STEP_GREY_LEVELS)
-    is_covered = image - ground > MIN_OVERLAP_FRACTION * contrast
+    background = remove_strokes(image, line.stroke_width + 1).astype(np.float32)
+    contrast = np.maximum(line.level - background, _MIN_FAINT_STEP_GREY_LEVELS)
+    is_covered = image - background > MIN_OVERLAP_FRACTION * contrast
     return np.asarray(is_covered & (image > line.level - MIN_STEP_GREY_LEVELS))

@@ -67,7 +67,7 @@ _MIN_CONTRAST = 0.1
 _DETAIL_SIGMA_PX = 0.6
 """Sigma of the high-pass filter that extracts fine detail, in working-resolution pixels."""
 _DETAIL_CORRELATIONS = 0.4, 0.7
-"""Two correlations of a painting's fine detail with the frame's, under a brush and a grade."""
+"""Correlations of a painting's and a frame's fine detail that indicate brushwork and a grade."""
 _FLAT_VARIANCE = (0.5 / 255) ** 2
 """Variance of fine detail, in squared RGB units, below which there is nothing to paint over."""
 _TEXTURE_COLOR_SIGMA = 0.25
@@ -86,7 +86,7 @@ _MIN_DRAWING_CONTRAST = 0.2
 """Offset on the deviation beyond which paint counts as a drawing, in RGB units. With less, a
 subject that is brushed in its own colours would count."""
 _DRAWING_DISTANCE = 0.4
-"""Key distance that a drawing adds to a match, so that a plain wall takes its paint elsewhere."""
+"""Penalty on the key distance of a drawing's patches, so that a plain wall copies other paint."""
 
 
 class Analogy:
@@ -170,7 +170,7 @@ class Analogy:
 
         Args:
             surface: two masks, (h, w, 2) in [0, 1]: brushwork, where the frame loses its texture,
-                and bare ground, where the frame stays as filmed.
+                and unpainted areas, where the frame stays as filmed.
         """
         brushwork, bare = (resize(surface[..., i], size_of(frame), "bilinear") for i in (0, 1))
         image = filmed = to_float(frame)
@@ -310,7 +310,7 @@ def _find_drawings(frame: FloatArray, paint: FloatArray, faces: Mask) -> Mask:
     spread = (similar - usual[:, None]).norm(dim=2).nanmedian(dim=1).values
     limit = _DRAWING_DEVIATIONS * spread + _MIN_DRAWING_CONTRAST
     is_unusual = ((paints - usual).norm(dim=1) > limit).view(size).numpy()
-    # On the outline of a recoloured object, some of the paint is mixed with the ground's colour.
+    # On the outline of a recoloured object, some paint is mixed with the background's colour.
     strength = paints.norm(dim=1).view(size).numpy()
     is_outline = strength <= grow_mask(strength * ~is_unusual, 1)
     mask = resize((is_unusual & ~is_outline).astype(np.float32), size_of(frame), "bilinear")

@@ -139,7 +139,7 @@ def draw_jitter(stride: int, size: Size, generator: torch.Generator) -> Tensor:
 def _build_basis(
     side: int, spacing: float, x_scale: float, y_scale: float, device: torch.device
 ) -> Tensor:
-    """Returns what a pose's row, column, cosine and sine, and 1, add to the samples' (x, y)."""
+    """Returns the matrix that maps a pose, (row, column, cos, sin, 1), to its samples' (x, y)."""
     offsets = spacing * (np.arange(side) - (side - 1) / 2)
     x, y = (axis.ravel() for axis in np.meshgrid(offsets, offsets))
     ones, zeros = np.ones_like(x), np.zeros_like(x)

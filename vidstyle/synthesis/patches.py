@@ -78,14 +78,6 @@ class _Shape(NamedTuple):
         return poses.cut(texture, self.key_side, self.side / self.key_side)
 
 
-class _Pass(NamedTuple):
-    """One pass of a search, with its random numbers."""
-
-    overlap: int
-    jitter: Tensor
-    uniform: Tensor
-
-
 @replayable
 def match_patches(
     image: Tensor,
@@ -118,13 +110,13 @@ def match_patches(
     axes: Tensor | None
     if is_cheap_to_read(image):
         axes = find_principal_axes(candidates[:_SAMPLE_COUNT], _PCA_COMPONENTS)
-    elif (axes := style.axes.get((shape, search, rotates))) is None:  # those of the whole style
+    elif (axes := style.axes.get((shape, search, rotates))) is None:  # the whole style's axes
         _, keys = _draw_candidates(style, torch.ones_like(style_weights), uniform, shape, rotates)
         axes = style.axes[shape, search, rotates] = find_principal_axes(keys, _PCA_COMPONENTS)
     angles = torch.zeros_like(image[:, :1]) if angles is None else angles
     targets = candidates @ axes
 
-    side, last_overlap = shape.side, passes[-1].overlap
+    side, last_overlap = shape.side, search.overlaps[-1]
     sigma = _RELATIVE_SIGMA * (targets.var(dim=0).sum().sqrt() + _MIN_STD)
     steepness = 2 * max(side / shape.key_side, 1)  # wider seams would blur large patches
     ramp = torch.hann_window(side + 2, periodic=False, device=image.device)[1:-1] ** steepness
@@ -150,8 +142,8 @@ def match_patches(
 @cache_constant
 def _draw_numbers(
     seed: int, search: PatchSearch, side: int, style_size: Size, size: Size, device: torch.device
-) -> tuple[Tensor, list[_Pass]]:
-    """Returns the random numbers that choose the candidates of a search, and its passes."""
+) -> tuple[Tensor, list[tuple[int, Tensor, Tensor]]]:
+    """Returns the random numbers for the candidates, and each pass's overlap, jitter and samples."""
     generator = torch.Generator().manual_seed(seed)
     uniform = draw_uniform(search.candidates, style_size, generator)
     jitters = {
@@ -159,7 +151,7 @@ def _draw_numbers(
         for overlap in dict.fromkeys(search.overlaps)
     }
     passes = [
-        _Pass(overlap, jitters[overlap], draw_uniform(_SAMPLE_COUNT, size, generator))
+        (overlap, jitters[overlap], draw_uniform(_SAMPLE_COUNT, size, generator))
         for overlap in search.overlaps
     ]
     return move((uniform, passes), device)

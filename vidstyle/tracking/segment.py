@@ -62,6 +62,7 @@ class Point(NamedTuple):
     """`POSITIVE` for a point on the object, `NEGATIVE` for a point off it, or a box corner."""
 
 
+@torch.inference_mode()
 def segment(
     image: ImageUint8, points: Sequence[Point], device: torch.device, mask: Mask | None = None
 ) -> BoolMask:
@@ -71,9 +72,29 @@ def segment(
         mask: an earlier estimate of the object for the points to correct, (h, w) in [0, 1], of any
             size.
     """
-    candidates = _predict(image, points, device, mask)
+    model = load_model(device)
+    *high_resolution, embedding = _embed(image.tobytes(), size_of(image), device)
+    mask_logits = None
+    if mask is not None:
+        small = resize(mask, model.prompt_encoder.mask_input_size, "area")
+        mask_logits = _MASK_LOGIT * (2 * to_tensor(small, device) - 1)
+    positions = torch.tensor([point[:2] for point in points], dtype=torch.float32)
+    labels = torch.tensor([point.label for point in points], dtype=torch.int32)
+    sparse, dense = model.get_prompt_embeddings(
+        input_points=model.image_size * positions[None, None].to(device),
+        input_labels=labels[None, None].to(device),
+        input_masks=mask_logits,
+    )
+    candidates, *_ = model.mask_decoder(
+        image_embeddings=embedding,
+        image_positional_embeddings=model.get_image_wide_positional_embeddings(),
+        sparse_prompt_embeddings=sparse,
+        dense_prompt_embeddings=dense,
+        multimask_output=len(points) == 1,
+        high_resolution_features=high_resolution,
+    )
     # One point can mean a part or the whole. The model's own score often prefers a part.
-    largest = max(candidates, key=lambda logits: (logits > 0).sum())
+    largest = max(candidates[0, 0].cpu().numpy(), key=lambda logits: (logits > 0).sum())
     return to_coarse_mask(fill_speckles(largest), size_of(image))
 
 
@@ -175,35 +196,6 @@ def coarse_size(size: Size) -> Size:
 def to_coarse_mask(logits: FloatArray, size: Size) -> BoolMask:
     """Resizes logits, (h, w), to the `coarse_size` of an image, and thresholds them at 0."""
     return resize(logits, coarse_size(size), "bilinear") > 0
-
-
-@torch.inference_mode()
-def _predict(
-    image: ImageUint8, points: Sequence[Point], device: torch.device, mask: Mask | None
-) -> FloatArray:
-    """Returns SAM 2's logits of N candidate masks, (N, h, w). N is 3 for a single point, else 1."""
-    model = load_model(device)
-    *high_resolution, embedding = _embed(image.tobytes(), size_of(image), device)
-    mask_logits = None
-    if mask is not None:
-        small = resize(mask, model.prompt_encoder.mask_input_size, "area")
-        mask_logits = _MASK_LOGIT * (2 * to_tensor(small, device) - 1)
-    positions = torch.tensor([point[:2] for point in points], dtype=torch.float32)
-    labels = torch.tensor([point.label for point in points], dtype=torch.int32)
-    sparse, dense = model.get_prompt_embeddings(
-        input_points=model.image_size * positions[None, None].to(device),
-        input_labels=labels[None, None].to(device),
-        input_masks=mask_logits,
-    )
-    logits, *_ = model.mask_decoder(
-        image_embeddings=embedding,
-        image_positional_embeddings=model.get_image_wide_positional_embeddings(),
-        sparse_prompt_embeddings=sparse,
-        dense_prompt_embeddings=dense,
-        multimask_output=len(points) == 1,
-        high_resolution_features=high_resolution,
-    )
-    return logits[0, 0].cpu().numpy()
 
 
 @lru_cache(maxsize=1)  # the next prompt is usually in the same image
