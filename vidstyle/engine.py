@@ -51,7 +51,7 @@ _MAX_BLANK_STD = 10
 """Largest standard deviation of a blank frame, in 8-bit grey levels. `--recolor-style` skips blank
 frames, which are too flat to take colours from."""
 _CACHED_ANALOGIES = 3
-"""Number of paintings whose search index is kept: two for a frame, and one for the next keyframe."""
+"""Number of paintings whose search index is kept: two for a frame, one for the next keyframe."""
 _MPS_CACHE_FRAMES = 50
 """Number of frames after which the cache of an MPS device is emptied. The cache keeps a compiled
 graph for every tensor shape, without a limit (pytorch/pytorch#181485)."""

@@ -2,9 +2,8 @@
 
 There is a cut between two frames if much of their detail finds no match, and the change stands out
 from the changes before and after. The second condition rejects fast action, though not the abrupt
-start and end of such action. A change between unrelated images need not stand out, unless they
-share a palette or a motion blur. Footage that appears at once behind a title card starts a shot
-too.
+start and end of such action. Unrelated images need not stand out, unless they share a palette or
+a motion blur. Footage that appears at once behind a title card starts a shot too.
 
 A shot also ends where a stable letterbox comes or goes. No other module searches for letterboxes.
 

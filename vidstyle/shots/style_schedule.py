@@ -13,7 +13,7 @@ import torch
 from vidstyle.config.settings import Settings
 from vidstyle.config.values import NO_STYLE, Position, schedule_entries
 from vidstyle.ops.style_blend import StyleBlend
-from vidstyle.types import Frame, MaskReader, Size
+from vidstyle.types import FloatArray, Frame, MaskReader, Size
 
 _RISE_DISTANCE_PER_SIGMA = 2.56
 """Distance, in standard deviations, over which a Gaussian-blurred edge rises from 10 % to 90 %."""
@@ -50,7 +50,7 @@ class StyleSchedule:
     def __post_init__(self) -> None:
         settings, num_styles, masks = self.settings, self.num_styles, self.masks
         self._shown = [[style] for style in range(num_styles)]
-        """The positions in the weights of each style that is shown. A schedule can repeat styles."""
+        """Each shown style's positions in the weights: several if the schedule repeats it."""
         self._weights = settings.blend_weights(num_styles, len(masks))
         entries = schedule_entries(settings.style_schedule)
         self._style_starts = [start for start, _ in entries]
@@ -68,7 +68,7 @@ class StyleSchedule:
         return [self._weigh(index, self._find_time(index))[1] for index in indices]
 
     def measure_paint(self, frame: Frame) -> float:
-        """Returns the progress of a frame's fade from the footage as filmed, 0, to its styles, 1."""
+        """Returns a frame's progress in a fade: 0 for the footage as filmed, 1 for the styles."""
         return self._weigh(frame.index, frame.time)[1]
 
     def list_shown(self, indices: range) -> list[int]:
@@ -120,9 +120,8 @@ class StyleSchedule:
             masks = 1 - masks
         if self.settings.mask_feather:
             size = masks.shape[1:]
-            width_px = max(size) / max(self.output_size or size) * self.settings.mask_feather
-            sigma, border = width_px / _RISE_DISTANCE_PER_SIGMA, cv2.BORDER_REPLICATE
-            masks = np.stack([cv2.GaussianBlur(x, (0, 0), sigma, borderType=border) for x in masks])
+            scale = max(size) / max(self.output_size or size)
+            masks = _feather(masks, scale * self.settings.mask_feather)
         masks = masks / np.maximum(masks.sum(axis=0), 1)
         if self._has_background_style:
             background = 1 - masks.sum(axis=0, keepdims=True)
@@ -156,3 +155,11 @@ class StyleSchedule:
             return float((index - start.frames) / self.rate)
         elapsed = time - self.start - start.seconds
         return round(float(elapsed), 6)
+
+
+def _feather(masks: FloatArray, width: float) -> FloatArray:
+    """Blurs masks, (N, H, W), so that edges rise from 10 % to 90 % over `width` pixels."""
+    sigma = width / _RISE_DISTANCE_PER_SIGMA
+    return np.stack(
+        [cv2.GaussianBlur(mask, (0, 0), sigma, borderType=cv2.BORDER_REPLICATE) for mask in masks]
+    )

@@ -143,7 +143,7 @@ def match_patches(
 def _draw_numbers(
     seed: int, search: PatchSearch, side: int, style_size: Size, size: Size, device: torch.device
 ) -> tuple[Tensor, list[tuple[int, Tensor, Tensor]]]:
-    """Returns the random numbers for the candidates, and each pass's overlap, jitter and samples."""
+    """Returns random numbers for the candidates, and each pass's overlap, jitter and samples."""
     generator = torch.Generator().manual_seed(seed)
     uniform = draw_uniform(search.candidates, style_size, generator)
     jitters = {
