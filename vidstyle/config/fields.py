@@ -1,4 +1,4 @@
-"""The means by which `config.sections` declares a setting, with its flag and its needs."""
+"""The function and the types with which `config.sections` declares a setting and its flag."""
 
 from typing import Any, Literal, NamedTuple
 
@@ -19,14 +19,15 @@ type Need = Literal[
     "published method",
     "temporal loss",
 ]
-"""Something without which a setting has no effect.
+"""A condition without which a setting has no effect.
 
 `Stylizer` has no *files*, and `--preview` is no *full run*; both refuse a setting that needs more.
-A job that lacks one of the others only warns. Either the input or the output can be the *video*.
+Any other unmet need causes only a warning. Either the input or the output can be the *video*.
 """
 
 type Stage = Literal["frames", "finishing", "encoding", "nothing"]
-"""What a change of a setting makes a job do again: stylize, composite, encode, or nothing."""
+"""The first stage that a job repeats after a setting has changed: stylizing the frames, compositing
+them, encoding them, or none."""
 
 
 class FlagInfo(NamedTuple):
@@ -49,7 +50,7 @@ class FlagInfo(NamedTuple):
     affects: Stage = "frames"
     """The first stage whose result depends on the setting; see `config.recorded`."""
     is_look: bool = True
-    """Whether single shots can have another value. Otherwise, the setting is the whole file's."""
+    """Whether single shots can have their own value. False for any setting that needs *files*."""
     has_flag: bool = True
     """Whether the command has a flag for the setting."""
     has_bare_flag: bool = False
@@ -68,6 +69,8 @@ def setting(default: Any, help: str, **properties: Any) -> Any:
             `Field`, such as `ge=0`.
     """
     metadata = {name: properties.pop(name) for name in FlagInfo._fields if name in properties}
+    if "files" in metadata.get("needs", ()):
+        metadata["is_look"] = False
     return Field(default, json_schema_extra={"help": help, **metadata}, **properties)
 
 

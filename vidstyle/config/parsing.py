@@ -17,7 +17,7 @@ from vidstyle.errors import UsageError
 from vidstyle.paths import expand_path, is_path
 
 _JOB_KEYWORDS = ("preset", "overwrite", "fresh", "keep_workspace", "progress", "workers")
-"""Keywords of `stylize` that are no settings, but are suggested for a misspelt keyword too."""
+"""Keywords of `stylize` that are not settings. A misspelt keyword can mean one of them too."""
 
 
 def check_keyword(keyword: str) -> None:
@@ -79,7 +79,7 @@ def _parse_shots(tables: Any, directory: Path | None) -> list[ShotEntry]:
 
 
 def _parse_shot(table: dict[str, Any], directory: Path | None) -> ShotEntry:
-    """Parses one table of `shots`, and removes the keys that are no settings from the table."""
+    """Parses one table of `shots`, and removes `at`, `style` and `preset` from the table."""
 
     def pop_paths(key: str) -> list[str]:
         value = table.pop(key, [])
@@ -128,8 +128,8 @@ def read_settings_file(file: Path, is_for_shot: bool = False) -> dict[str, Any]:
     """Returns the parsed values of a preset or a settings file. Raises UsageError if invalid.
 
     Args:
-        is_for_shot: whether only settings of the look may appear. A built-in preset's others, such
-            as the render size, are left out.
+        is_for_shot: whether the file may have only settings of the look. In a built-in preset,
+            other settings, such as the render size, are skipped instead of refused.
     """
     values = preset_values(file)
     if is_for_shot and is_built_in(file):

@@ -1,4 +1,4 @@
-"""Which settings count in what vidstyle stores: fingerprints, chunks, a batch's records."""
+"""Lists the settings that stored records name: fingerprints, chunks and a batch's records."""
 
 from typing import Any
 

@@ -6,6 +6,7 @@ presets (`configs/*.toml`), `docs/options.md` and a shot's fingerprint are deriv
 
 import typing
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 from typing import Annotated, Literal
 
@@ -38,8 +39,8 @@ ALL_PIXELS_INTERVAL_FRAMES = 12
 and renew zoomed or outdated strokes twice as often as by default."""
 _MOTION = "video input", "full run"
 """The needs of a setting that acts from one frame to the next."""
-_ENCODER = "video output", "full run", "files"
-"""The needs of a setting of the video encoder."""
+_encoder_setting = partial(setting, affects="encoding", needs=("video output", "full run", "files"))
+"""Defines a setting of the video encoder."""
 
 
 class StyleSettings(Section):
@@ -79,14 +80,12 @@ class StyleSettings(Section):
         "styles that change over time, instead of STYLE: '0s: none, 2s: a.jpg, 5s: b.jpg', where "
         "none is the footage as filmed, and times refer to the output",
         needs=("files",),
-        is_look=False,
     )
     style_fade: float = setting(
         1.0,
         "duration of the fade that begins at each time of --style-schedule, in seconds",
         ge=0,
         needs=("video input", "style schedule", "files"),
-        is_look=False,
     )
     keyframes: tuple[PathText, ...] = setting(
         (),
@@ -95,7 +94,6 @@ class StyleSettings(Section):
         needs=("files",),
         has_single_values=True,
         metavar="PATH",
-        is_look=False,
     )
     recolor_style: bool = setting(
         False, "transfer the input's colours to the style image before stylization"
@@ -224,7 +222,6 @@ class MaskSettings(Section):
         "track the objects that --mask marks in the first frame of each shot; rough masks are "
         "sufficient",
         needs=("files",),
-        is_look=False,
     )
 
     @property
@@ -280,7 +277,6 @@ class TemporalSettings(Section):
         False,
         "blend the last frames into the first, for a video that loops",
         needs=(*_MOTION, "files"),
-        is_look=False,
     )
 
 
@@ -426,38 +422,26 @@ class ColorSettings(Section):
 class EncodeSettings(Section):
     """Encoding of the output."""
 
-    codec: str | None = setting(
+    codec: str | None = _encoder_setting(
         None,
         "video encoder, such as libx264, libx265, libsvtav1, libvpx-vp9, prores_ks, dnxhd or ffv1 "
         "(default: depends on the output's extension)",
-        affects="encoding",
-        needs=_ENCODER,
-        is_look=False,
     )
-    codec_profile: str | None = setting(
+    codec_profile: str | None = _encoder_setting(
         None,
         "profile of the video encoder, such as hq or 4444 for ProRes, dnxhr_hqx for dnxhd, or "
         "main10",
-        affects="encoding",
-        needs=_ENCODER,
-        is_look=False,
     )
-    crf: float | None = setting(
+    crf: float | None = _encoder_setting(
         None,
         "constant rate factor of the video encoder, typically 12 to 30 for H.264; lower means "
         "higher quality (default: depends on the codec)",
-        affects="encoding",
         ge=0,
-        needs=_ENCODER,
-        is_look=False,
     )
-    pix_fmt: str | None = setting(
+    pix_fmt: str | None = _encoder_setting(
         None,
         "pixel format of the output video, such as yuv420p or yuv444p10le (default: depends on the "
         "codec)",
-        affects="encoding",
-        needs=_ENCODER,
-        is_look=False,
     )
 
 
@@ -475,13 +459,11 @@ class SourceSettings(Section):
         None,
         "start time: seconds, [HH:]MM:SS.mmm, or a frame (the first is 0f)",
         needs=("video input", "files"),
-        is_look=False,
     )
     end: Timestamp | None = setting(
         None,
         "end time (exclusive): seconds, [HH:]MM:SS.mmm, or a frame, such as 96f",
         needs=("video input", "files"),
-        is_look=False,
     )
     cuts: tuple[Cut, ...] = setting(
         (),
@@ -496,7 +478,6 @@ class SourceSettings(Section):
         ge=0.001,
         le=1000,
         needs=("video", "files"),
-        is_look=False,
     )
 
 
@@ -525,7 +506,6 @@ class RunSettings(Section):
         affects="nothing",
         needs=("full run", "files"),
         metavar="DIR",
-        is_look=False,
     )
 
     @property

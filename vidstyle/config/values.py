@@ -3,7 +3,6 @@
 import dataclasses
 import os
 import re
-import typing
 from contextlib import suppress
 from dataclasses import dataclass
 from fractions import Fraction
@@ -15,27 +14,14 @@ from pydantic import AfterValidator, BeforeValidator, Field, PlainValidator, Val
 from vidstyle.config.object_names import parse_class_name
 from vidstyle.paths import expand_path, is_path, resolve_missing_parents
 
-type VggLayer = Literal[
-    "relu1_1",
-    "relu1_2",
-    "relu2_1",
-    "relu2_2",
-    "relu3_1",
-    "relu3_2",
-    "relu3_3",
-    "relu3_4",
-    "relu4_1",
-    "relu4_2",
-    "relu4_3",
-    "relu4_4",
-    "relu5_1",
-    "relu5_2",
-    "relu5_3",
-    "relu5_4",
-]
-"""Name of a VGG layer that a loss can use. VGG-16 lacks `relu3_4`, `relu4_4` and `relu5_4`."""
-VGG_LAYERS: tuple[str, ...] = typing.get_args(VggLayer.__value__)
-"""Names of all VGG layers that a loss can use, from shallow to deep."""
+_VGG19_BLOCK_DEPTHS = 2, 2, 4, 4, 4
+"""Number of convolutions in each block of VGG-19. VGG-16 has at most three."""
+VGG_LAYERS = tuple(
+    f"relu{block}_{layer}"
+    for block, depth in enumerate(_VGG19_BLOCK_DEPTHS, 1)
+    for layer in range(1, depth + 1)
+)
+"""Names of all VGG layers that a loss can use, from `relu1_1` to `relu5_4`."""
 FLOW_ESTIMATORS = ("farneback", "raft", "none")
 """Names of the optical flow estimators. Any other `--flow` is a directory of .flo files."""
 MODELS = ("vgg16", "vgg19", "prefer-vgg19")
@@ -187,21 +173,21 @@ def _parse_cut(value: object) -> Position | str:
     return "none" if value == "none" else Position.parse(value)
 
 
-def _parse_layer(value: object) -> object:
+def _parse_layer(value: object) -> str:
     """Turns a paper's "conv4_2" into "relu4_2". The papers, too, mean the rectified activations."""
     name = str(value).replace("conv", "relu")
-    return name if name in VGG_LAYERS else value
+    if name not in VGG_LAYERS:
+        raise ValueError(f"must be {', '.join(map(repr, VGG_LAYERS))}, not {str(value)!r}")
+    return name
 
 
-# These are no `type` statements, which would hide their constraints from the fields' metadata.
+# With `type` statements, these aliases would hide their constraints from the fields' metadata.
 NewPath = Annotated[Path, BeforeValidator(_locate_path), AfterValidator(_check_path)]
 """A valid path that need not exist yet, with `~` expanded."""
 PathText = Annotated[str, BeforeValidator(_locate_path)]
 """A string that may be a path, with `~` expanded."""
-Layer = Annotated[VggLayer, BeforeValidator(_parse_layer)]
-"""The name of a VGG layer, which may be given as in the papers."""
-Layers = Annotated[tuple[Layer, ...], Field(min_length=1)]
-"""The names of one or more VGG layers."""
+Layers = Annotated[tuple[Annotated[str, PlainValidator(_parse_layer)], ...], Field(min_length=1)]
+"""The names of one or more VGG layers, which may be given as in the papers."""
 Timestamp = Annotated[Position, PlainValidator(Position.parse)]
 """An offset into a video, parsed from seconds, `[HH:]MM:SS.mmm` or a frame number (`48f`)."""
 Cut = Annotated[Position | Literal["none"], PlainValidator(_parse_cut)]
