@@ -44,7 +44,11 @@ def test_results_are_marked_named_apart_and_listed_after_a_restart(tmp_path, mon
     studio = Studio(bundled_styles())
     studio.open(str(make_clip(upload / "a&b.mp4", 2)))
     run_job(studio)
-    for fields, is_marked in ({"frame": 0}, False), ({"weight": 2}, True), ({"weight": 1}, False):
+    for fields, is_marked in (
+        ({"frame": 0}, False),
+        ({"style_weight": 2}, True),
+        ({"style_weight": 1}, False),
+    ):
         studio.update(**fields)
         assert ("have changed" in properties_of(studio, "retention")["value"]) == is_marked
     run_job(studio, strength=0.5)

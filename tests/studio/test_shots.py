@@ -66,7 +66,7 @@ def load(studio, directory, text):
 
 def test_one_shot_and_a_photo_have_no_strip(film, tmp_path):
     film.choose_shot(1)
-    film.update(weight=2)
+    film.update(style_weight=2)
     for path in make_clip(tmp_path / "one.mp4", 4), shutil.copy(bundled_styles()[0], tmp_path):
         film.open(str(path))
         settle(film)
@@ -105,7 +105,7 @@ def test_only_changed_shots_are_estimated_and_stylized(film, monkeypatch):
     settle(film)
     assert "only encoded" in properties_of(film, "status")["value"]
     film.choose_shot(2)
-    film.update(scale=2)
+    film.update(style_scale=2)
     settle(film)
     assert list_labels(film) == ["Shot 1, finished", "Shot 2, own look", "Shot 3, finished"]
     assert film.estimate_seconds() / film.preview.result.seconds == pytest.approx(whole / 3)
@@ -129,9 +129,9 @@ def test_range_shows_a_filmed_shot_and_ignores_the_looks_outside(film):
 
 
 def test_saved_file_gives_the_same_job_to_the_command_and_the_page(film, tmp_path, monkeypatch):
-    film.update(scale=2.0)
+    film.update(style_scale=2.0)
     film.choose_shot(1)
-    film.update(styles=film.available_styles[1:3], blend_styles=True, weight=3.0)
+    film.update(styles=film.available_styles[1:3], blend_styles=True, style_weight=3.0)
     film.choose_shot(3)
     film.update(styles=[])
     job, file = film.parameters.job, film.save_looks()
@@ -322,24 +322,26 @@ def test_late_value_of_a_slider_stays_with_its_shot(film_tab, monkeypatch):
     update = studio.update
     monkeypatch.setattr(studio, "update", lambda **fields: time.sleep(0.4) or update(**fields))
     for _ in range(3):
-        tab.press("#weight [type=range]", "ArrowRight")
+        tab.press("#style-weight [type=range]", "ArrowRight")
     tab.click("[aria-label='Shot 2']")
     tab.wait_for_selector("[aria-label^='Shot 2'][aria-pressed=true]")
     tab.click("[aria-label='Whole film']")
     tab.wait_for_selector("[aria-label='Whole film'][aria-pressed=true]")
-    assert studio.parameters.looks == {studio.parameters.shots[0]: {"weight": pytest.approx(1.3)}}
+    assert studio.parameters.looks == {
+        studio.parameters.shots[0]: {"style_weight": pytest.approx(1.3)}
+    }
 
 
 def test_dragged_slider_sends_few_values_and_its_last(film_tab, monkeypatch):
     tab, studio = film_tab
     monkeypatch.setattr(studio, "update", update := Mock(wraps=studio.update))
-    tab.locator("#weight [type=range]").scroll_into_view_if_needed()
-    box = tab.locator("#weight [type=range]").bounding_box()
+    tab.locator("#style-weight [type=range]").scroll_into_view_if_needed()
+    box = tab.locator("#style-weight [type=range]").bounding_box()
     tab.mouse.move(box["x"] + 20, y := box["y"] + box["height"] / 2)
     tab.mouse.down()
     tab.mouse.move(box["x"] + box["width"] + 5, y, steps=60)
     tab.mouse.up()
-    wait_until(lambda: studio.parameters.displayed.weight == 10, 30)
+    wait_until(lambda: studio.parameters.displayed.style_weight == 10, 30)
     assert update.call_count < 40
 
 

@@ -300,7 +300,7 @@ def test_selection_leaves_the_rest_as_filmed_with_two_paintings(selecting, tmp_p
 
 def test_page_says_that_faces_are_smeared_without_dinov2(studio, monkeypatch):
     monkeypatch.setattr("vidstyle.subjects.people._prefer_dinov2", lambda: "hue")
-    studio.update(weight=2.0)
+    studio.update(style_weight=2.0)
     wait_for_preview(studio)
     assert "faces are smeared" in properties_of(studio, "status")["value"]
 
@@ -373,7 +373,7 @@ def test_people_are_tracked_once_for_all_styles(studio, searches, tmp_path):
     assert "Tracking the people comes on top" in properties_of(studio, "status")["value"]
     assert run_job(studio) == ""
     assert not properties_of(studio, "select")["visible"]  # a click would replace the people
-    studio.update(scale=2)
+    studio.update(style_scale=2)
     wait_for_preview(studio)
     assert "Tracking" not in properties_of(studio, "status")["value"]
     searches.clear()
@@ -432,7 +432,7 @@ def test_status_says_that_people_are_being_searched(studio, searches):
 def test_displayed_command_names_the_preset(studio, monkeypatch):
     shut_down(studio)
     monkeypatch.setattr("vidstyle.config.parsing.preset_values", preset_values)
-    studio.parameters = replace(studio.parameters, preset="draft", scale=2)
+    studio.parameters = replace(studio.parameters, preset="draft", style_scale=2)
     command = properties_of(studio, "command")["value"]
     assert command.endswith("-o 'clip.a style.mp4' --preset draft --style-scale 2.0")
 
@@ -470,7 +470,13 @@ def test_stroke_outside_image_is_ignored(selecting):
     "fields",
     [
         {},
-        {"weight": 2.5, "scale": 0.3, "strength": 0.65, "preserve_color": 0.4, "size": 320},
+        {
+            "style_weight": 2.5,
+            "style_scale": 0.3,
+            "strength": 0.65,
+            "preserve_color": 0.4,
+            "size": 320,
+        },
         {"first_frame": 2},
     ],
 )
@@ -687,10 +693,20 @@ def test_truncated_style_is_refused(studio, tmp_path):
 
 
 def test_opening_another_video_keeps_settings_but_resets_size(studio, tmp_path):
-    studio.update(scale=2.0, size=32)
+    studio.update(style_scale=2.0, size=32)
     studio.open(str(make_clip(tmp_path / "small.mp4", 2, size=(24, 16))))
-    assert studio.parameters.scale == 2
+    assert studio.parameters.style_scale == 2
     assert studio.parameters.size == 0
+
+
+@pytest.mark.usefixtures("no_previews")
+def test_another_video_opens_after_paintings_were_the_only_style(studio, tmp_path):
+    draw_square(studio.export_frame(), tmp_path / "frame_000004.png")
+    studio.add_paintings([str(tmp_path / "frame_000004.png")])
+    studio.update(styles=[])
+    studio.open(str(make_clip(tmp_path / "next.mp4", 2)))
+    assert studio.parameters.job.source.name == "next.mp4"
+    assert studio.parameters.styles == studio.available_styles[:1]
 
 
 def test_unreadable_input_leaves_parameters_unchanged(studio, tmp_path):
@@ -747,11 +763,11 @@ def test_controls_in_chromium_change_the_command(browser_tab, tmp_path):
     tab.click("#styles label:nth-of-type(2)")
     wait_for_command(tab, "stained-glass.jpg")
     for slider, value in ("weight", "1.1"), ("scale", "1.05"):
-        tab.press(f"#{slider} [type=range]", "ArrowRight")
+        tab.press(f"#style-{slider} [type=range]", "ArrowRight")
         wait_for_command(tab, f"--style-{slider} {value}")
-        assert tab.input_value(f"#{slider} [type=number]:visible") == value
-    tab.fill("#weight [type=number]", "0")
-    tab.fill("#weight [type=number]", "0.5")
+        assert tab.input_value(f"#style-{slider} [type=number]:visible") == value
+    tab.fill("#style-weight [type=number]", "0")
+    tab.fill("#style-weight [type=number]", "0.5")
     wait_for_command(tab, "--style-weight 0.5")
     assert not tab.locator(".toast-body").count()
     for end in tab.locator("#sidebar :is(.min_value, .max_value)").all():
@@ -1105,7 +1121,7 @@ def test_no_change_cancels_a_job(studio):
         before = studio.parameters, [*studio.available_styles]
         for change in (
             lambda: studio.open(clip),
-            lambda: studio.update(weight=2),
+            lambda: studio.update(style_weight=2),
             lambda: studio.add_styles([style]),
             lambda: studio.add_stroke([[0.5, 0.3]]),
         ):
@@ -1134,7 +1150,7 @@ def test_job_disables_the_controls_and_outlasts_a_double_click(browser_tab, tmp_
     assert studio.is_running
     tab.click("#stop")
     tab.wait_for_selector("#start")
-    tab.press("#weight [type=range]", "ArrowRight")
+    tab.press("#style-weight [type=range]", "ArrowRight")
     wait_for_command(tab, "--style-weight 1.1")
     choose_file(tab, "#open", make_clip(tmp_path / "next.mp4", 2))
     wait_for_command(tab, "next.mp4")
@@ -1228,7 +1244,7 @@ def test_job_shows_its_own_warnings_once_and_as_text(studio, monkeypatch):
     status = properties_of(studio, "status")["value"]
     assert status.endswith('<p role="alert">&lt;b&gt; is damaged at 1 s</p>')
     assert status.count("alert") == 1
-    studio.update(weight=2)
+    studio.update(style_weight=2)
     assert "alert" not in properties_of(studio, "status")["value"]
 
 
@@ -1271,17 +1287,21 @@ def test_hints_focus_and_controls_on_a_phone_can_be_seen(browser_tab, tmp_path, 
     open_video(tab, make_clip(tmp_path / "upright.mp4", 2, size=(72, 128)))
     with subtests.test("contrast"):
         for _ in "light", "dark":
-            for hint in "#weight .info-text", "#weight .min_value", "#add-styles button .wrap":
+            for hint in (
+                "#style-weight .info-text",
+                "#style-weight .min_value",
+                "#add-styles button .wrap",
+            ):
                 assert measure_contrast(tab, hint) >= 4.5
             tab.evaluate("document.body.classList.toggle('dark')")
     with subtests.test("focus"):
-        tab.press("#weight [type=number]", "Tab")
-        slider = tab.locator("#weight [type=range]:focus")
+        tab.press("#style-weight [type=number]", "Tab")
+        slider = tab.locator("#style-weight [type=range]:focus")
         assert slider.evaluate("slider => getComputedStyle(slider).outlineStyle") == "solid"
     with subtests.test("phone"):
         tab.set_viewport_size({"width": 390, "height": 664})
         tab.wait_for_function("document.querySelector('#preview img')?.naturalHeight")
         assert 200 < tab.locator("#preview").bounding_box()["height"] < 0.4 * 664
-        tab.eval_on_selector("#scale", "slider => slider.scrollIntoView()")
-        tab.focus("#scale [type=number]")
-        assert tab.locator("#scale [type=number]").bounding_box()["y"] > 0.38 * 664
+        tab.eval_on_selector("#style-scale", "slider => slider.scrollIntoView()")
+        tab.focus("#style-scale [type=number]")
+        assert tab.locator("#style-scale [type=number]").bounding_box()["y"] > 0.38 * 664

@@ -17,12 +17,9 @@ from vidstyle.studio.equivalent_command import name_files
 from vidstyle.studio.parameters import LOOK_KEYWORDS, WEIGHT_LIMITS, Parameters, Shot
 from vidstyle.studio.selection import make_directory
 
-_FIELDS = {keyword: field for field, keyword in LOOK_KEYWORDS.items()}
-"""The settings that a file may set → the fields of `Parameters`. No such setting is a path."""
-
 
 class LoadedLooks(NamedTuple):
-    """What the page can use of a settings file."""
+    """The contents of a settings file, as far as the page has controls for them."""
 
     fields: dict[str, Any]
     """New values of `Parameters`. The `looks` lack the styles, which may not be uploaded yet.
@@ -39,11 +36,11 @@ def write_looks(
     """Writes the settings file that the equivalent command names, and returns the file's path.
 
     Args:
-        awaited: the styles of the shots that still lack one.
+        awaited: the style names of each shot whose styles are not all uploaded yet.
     """
     parameters = replace(parameters, looks=set_styles(parameters.looks, awaited))
     names = name_files(parameters, upload_names)
-    values = {keyword: getattr(parameters, field) for keyword, field in _FIELDS.items()}
+    values = {keyword: getattr(parameters, keyword) for keyword in LOOK_KEYWORDS}
     entries = parameters.list_entries(lambda path: format_path(names.get(Path(path), path)))
     file = make_directory(parameters.source) / parameters.looks_name
     file.write_text(tomlkit.dumps(values | {"shots": entries}), "utf-8")
@@ -58,47 +55,45 @@ def read_looks(file: Path, parameters: Parameters) -> LoadedLooks:
         """Drops all other keys before parsing, which would look for the files that they name."""
         if not isinstance(table, dict):
             return table  # `parse_values` refuses it
-        usable = {*_FIELDS, *others}
+        usable = {*LOOK_KEYWORDS, *others}
         weight, (lowest, highest) = table.get("style_weight"), WEIGHT_LIMITS
         if not (isinstance(weight, int | float) and lowest <= weight <= highest):
             usable.remove("style_weight")
         ignored.extend(key for key in table if key not in usable)
         return {key: value for key, value in table.items() if key in usable}
 
-    def to_fields(values: Mapping[str, Any]) -> dict[str, Any]:
-        return {_FIELDS[key]: value for key, value in values.items() if key in _FIELDS}
-
     values = keep_usable(preset_values(file), "shots")
     if isinstance(values.get("shots"), list):
         values["shots"] = [keep_usable(table, "at", "style") for table in values["shots"]]
     try:
-        values = parse_values(values, Path())
+        fields = parse_values(values, Path())
     except UsageError as error:
         raise UsageError(f"{file}: {error}") from None
-    settings = Settings().override(shots=values.get("shots", ()))
+    settings = Settings().override(shots=fields.pop("shots", ()))
     indices = parameters.source.locate_looks(settings.shots)
     looks, style_names = {}, {}
     for shot in parameters.shots:
         if look := choose_look(shot.frames, indices, settings):
             entry = settings.shots[look - 1]
-            looks[shot] = to_fields(dict(entry.values))
+            looks[shot] = {key: value for key, value in entry.values if key in LOOK_KEYWORDS}
             if entry.styles is not None:
                 style_names[shot] = [*map(str, entry.styles)]
-    fields = to_fields(values) | ({"looks": looks} if looks else {})
+    if looks:
+        fields["looks"] = looks
     return LoadedLooks(fields, style_names, [*dict.fromkeys(ignored)])
 
 
 def set_styles(
     looks: Mapping[Shot, Mapping[str, Any]], styles: Mapping[Shot, list[str]]
 ) -> dict[Shot, Mapping[str, Any]]:
-    """Returns looks in which some shots have other styles."""
+    """Returns a copy of `looks` in which the shots of `styles` have the given styles."""
     return {**looks} | {shot: {**looks.get(shot, {}), "styles": styles[shot]} for shot in styles}
 
 
 def find_styles(
     names: Iterable[str], styles: Iterable[str], upload_names: Mapping[Path, str]
 ) -> dict[str, str]:
-    """Returns name → style, by the path or else by the file name. No two names share a style."""
+    """Matches names with styles by path, or else by file name. No two names share a style."""
     names, styles = dict.fromkeys(names), [*styles]
     found = {name: name for name in names if name in styles}
     by_name = {

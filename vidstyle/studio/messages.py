@@ -1,4 +1,4 @@
-"""Collects logged warnings for the page, and words warnings and errors for it."""
+"""Collects logged warnings for the page, and rewords the command's messages for the page."""
 
 import logging
 import re
@@ -18,7 +18,7 @@ type Warnings = dict[str, str]
 """The text of each warning, keyed by its topic, so that a repeated warning is shown once."""
 
 _REWORDED_LOGGERS = (PEOPLE_LOGGER, tracked_masks.logger.name)
-"""Names of the loggers whose warnings the studio's tasks give in the words of the page."""
+"""Names of the loggers whose warnings are dropped, since `studio.tasks` has its own versions."""
 _PAGE_WORDS = {
     "--size": "output size",
     "--keyframes: ": "",
@@ -67,17 +67,10 @@ def refuse_audio(*paths: str) -> None:
 
 
 def _reword(message: str) -> str:
-    """Returns a message in the words of the page."""
-    message = _shorten_uploads(message)
+    """Returns a message in the words of the page, and without the directories of uploads."""
+    # Masks keep their paths, since they exist only in the cache.
+    upload_directory = re.escape(get_upload_folder()) + r"[/\\][0-9a-f]{64}[/\\](?!studio-)"
+    message = re.sub(upload_directory, "", message)
     for words, replacement in _PAGE_WORDS.items():
         message = message.replace(words, replacement)
     return drop_command_advice(message)
-
-
-def _shorten_uploads(text: str) -> str:
-    """Replaces the cache paths of uploaded files in a text by the files' names.
-
-    The paths of masks are kept, since masks exist only in the cache.
-    """
-    directory = re.escape(get_upload_folder()) + r"[/\\][0-9a-f]{64}[/\\](?!studio-)"
-    return re.sub(directory, "", text)

@@ -7,7 +7,6 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from vidstyle.config.settings import Settings
-from vidstyle.config.shot_looks import choose_look
 from vidstyle.config.values import NO_STYLE
 from vidstyle.media.decoding.source import Source
 from vidstyle.media.images.sequences import LiteralPath, frame_name
@@ -22,12 +21,12 @@ PREVIEW_SIDE_PX = 512
 """Longest side, in pixels, at which frames are previewed on the page."""
 WEIGHT_LIMITS = 0.1, 10
 """The lowest and the highest style weight that the page offers."""
+_STYLIZING = "style_weight", "style_scale", "motifs", "preserve_skin", "preserve_faces"
+"""The settings on the page that change stylized frames."""
 _FINISHING = "strength", "preserve_color", "preserve_brightness"
-"""The fields, and settings of the same name, that change no stylized frame."""
-LOOK_KEYWORDS = {"weight": "style_weight", "scale": "style_scale"} | {
-    name: name for name in ("motifs", "preserve_skin", "preserve_faces", *_FINISHING)
-}
-"""Each field besides `styles` that a shot can set for itself → the keyword of its setting."""
+"""The settings on the page that change only the compositing."""
+LOOK_KEYWORDS = _STYLIZING + _FINISHING
+"""The settings that a shot can have for itself. Each is a field of `Parameters`. None is a path."""
 
 
 class Shot(NamedTuple):
@@ -50,10 +49,10 @@ class Parameters:
     """Paths of the selected style images."""
     blend_styles: bool = False
     """Whether several styles can be selected."""
-    weight: float = 1.0
-    """Weight of the style loss, as for `--style-weight`."""
-    scale: float = 1.0
-    """Relative stroke size, as for `--style-scale`: 2 doubles the size."""
+    style_weight: float = 1.0
+    """Weight of the style loss."""
+    style_scale: float = 1.0
+    """Relative stroke size: 2 doubles the size."""
     motifs: bool = False
     """Whether to reproduce the style's own shapes, as for `--motifs`."""
     strength: float = 1.0
@@ -105,7 +104,7 @@ class Parameters:
 
     @cached_property
     def displayed(self) -> Parameters:
-        """The values that the controls show, which are the previewed shot's with `edits_shot`."""
+        """The values that the controls show. With `edits_shot`, they include the shot's look."""
         look = self.looks.get(self.shot, {}) if self.edits_shot and self.shot else {}
         shown = replace(self, **look)
         return replace(shown, blend_styles=self.blend_styles or len(shown.styles) > 1)
@@ -129,8 +128,7 @@ class Parameters:
 
     def find_look(self, shot: Shot | None) -> int:
         """Returns the position of a shot's look in the job's `list_looks`."""
-        indices = {look: own.frame for look, own in enumerate(self._sorted_shots, 1)}
-        return choose_look(shot.frames, indices, self.job.settings) if shot else 0
+        return self._sorted_shots.index(shot) + 1 if shot and shot in self.looks else 0
 
     @cached_property
     def _sorted_shots(self) -> list[Shot]:
@@ -145,7 +143,7 @@ class Parameters:
             if (styles := look.pop("styles", None)) is not None:
                 paths = [*styles, *self.object_styles]
                 entry["style"] = [*map(name_style, paths)] if styles else NO_STYLE
-            entries.append(entry | {LOOK_KEYWORDS[name]: value for name, value in look.items()})
+            entries.append(entry | look)
         return entries
 
     @property
@@ -175,11 +173,6 @@ class Parameters:
         """The names of the selected style images, for the label and the file name of a result."""
         return "+".join(Path(path).stem for path in self.styles) or "keyframes"
 
-    @property
-    def has_untracked_people(self) -> bool:
-        """Whether all people are selected, and have not been tracked through the chosen range."""
-        return self.select_people and self.frames not in self.tracked_ranges
-
     @cached_property
     def preview_job(self) -> Job:
         """The job that stylizes the previewed frame, without colour post-processing.
@@ -201,7 +194,7 @@ class Parameters:
 
     @property
     def stored_job(self) -> Job:
-        """`job` with the output that all jobs on the input have, so that they share a workspace."""
+        """A copy of `job` with a fixed output, so that all jobs on the input share a workspace."""
         return replace(self.job, output=self.directory / f"stylized{self.job.output.suffix}")
 
     @cached_property
@@ -226,7 +219,7 @@ class Parameters:
         """
         styles = [*self.styles]
         paintings = [*self.paintings.values()]
-        keywords |= {keyword: getattr(self, name) for name, keyword in LOOK_KEYWORDS.items()}
+        keywords |= {keyword: getattr(self, keyword) for keyword in LOOK_KEYWORDS}
         keywords.update(keyframes=paintings, shots=self.list_entries())
         if self.has_selection:
             paths = [mask_path] * (len(styles) or 1)  # a painting stands in for a missing style

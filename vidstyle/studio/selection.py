@@ -70,14 +70,14 @@ class TrackedObject:
         self._device = device
         self._durations = deque([frame_seconds], _TIMED_FRAMES)
         self._routes: dict[range, list[range]] = {}
-        """Wanted frames → the frames from each prompt to the farthest of those that it reaches."""
+        """Requested frames → for each prompt, the route to the farthest frame that it reaches."""
         self._trackers: dict[int, tuple[int, Iterator[int]]] = {}
-        """A direction → the prompt and the tracker that have been followed last."""
+        """A direction, 1 or -1 → the frame index of the latest tracked prompt, and its tracker."""
         for frame in map(source.frame_at, prompts):
             self.masks.write(frame, prompts[frame.index].mask)
 
     def list_missing(self, frames: range) -> set[int]:
-        """Returns the frames that lack a mask among these, and on the known way to them."""
+        """Returns the frames without a mask, in `frames` and on the known routes to `frames`."""
         needed = {*frames}.union(*self._routes.get(frames, []))
         return {index for index in needed if not self.masks.file(index).exists()}
 

@@ -32,6 +32,8 @@ from vidstyle.studio.tasks import FramePreview, VideoJob
 
 _MAX_KEY_LIST_CHARACTERS = 200
 """Greatest length of the list of a file's unusable settings, in characters."""
+_KEPT_FIELDS = *LOOK_KEYWORDS, "blend_styles", "preset", "select_people", "device"
+"""The fields of `Parameters`, besides `styles`, that keep their values for another input."""
 
 
 class Studio:
@@ -131,24 +133,11 @@ class Studio:
         self.warnings = warnings
         self.previews = {}
         self.awaited_styles = {}
-        self._requested_frame = source.info.frames // 2
-        self._show_preview(
-            replace(
-                self.parameters,
-                source=source,
-                selection=Selection(source),
-                paintings={},
-                tracked_ranges=set(),
-                shots=[],
-                looks={},
-                edits_shot=False,
-                size=0,
-                first_frame=0,
-                last_frame=source.info.frames - 1,
-                frame=self._requested_frame,
-                mask_mode="exclude",
-            )
-        )
+        self._requested_frame = middle = source.info.frames // 2
+        kept = {name: getattr(self.parameters, name) for name in _KEPT_FIELDS}
+        styles = self.parameters.styles or self.available_styles[:1]  # if paintings were the style
+        parameters = Parameters(source, Selection(source), {}, styles, **kept)
+        self._show_preview(replace(parameters, last_frame=source.info.frames - 1, frame=middle))
 
     def update(self, **fields: Any) -> None:
         """Updates fields of `Parameters`, and refreshes the preview.
@@ -226,7 +215,7 @@ class Studio:
             self.update(styles=[*dict.fromkeys([*self.parameters.displayed.styles, *paths])])
 
     def choose_shot(self, number: int) -> None:
-        """Previews a shot, counted from 1, and gives it the controls. 0 gives them to the film."""
+        """Previews a shot, counted from 1, and edits the shot's look. 0 edits the film's look."""
         if 0 < number <= len(self.parameters.shots):
             self.update(edits_shot=True, frame=self.parameters.shots[number - 1].frame)
         else:
@@ -258,7 +247,7 @@ class Studio:
 
     @property
     def missing_styles(self) -> list[str]:
-        """The styles of a loaded file that are not on offer, those of the chosen shot first."""
+        """The missing styles that a loaded file names. The chosen shot's styles come first."""
         chosen = self.parameters.edits_shot and self.parameters.shot
         shots = sorted(self.awaited_styles, key=lambda shot: shot != chosen)
         names = dict.fromkeys(name for shot in shots for name in self.awaited_styles[shot])
@@ -267,10 +256,10 @@ class Studio:
     def _apply_looks(
         self, style_names: Mapping[Shot, list[str]], found: Mapping[str, str], **fields: Any
     ) -> None:
-        """Updates `looks` and other fields, with the named styles of each shot that lacks none.
+        """Updates `looks` and other fields. A shot gets its styles once all are available.
 
         Args:
-            found: the styles on offer that some of the names stand for.
+            found: a style's name → the path of the available style that the name stands for.
         """
         complete: dict[Shot, list[str]] = {}
         awaited: dict[Shot, list[str]] = {}
@@ -430,7 +419,7 @@ class Studio:
 
 
 def _move_into_look(film: Parameters, shot: Shot, fields: dict[str, Any]) -> dict[str, Any]:
-    """Returns `fields` with those of a look moved to a shot, which keeps only what differs."""
+    """Moves the look's fields into a shot's look, which keeps only differences from the film."""
     own = {name: value for name, value in fields.items() if name in ("styles", *LOOK_KEYWORDS)}
     if not own:
         return fields

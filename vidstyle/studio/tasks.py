@@ -10,8 +10,9 @@ from PIL import Image
 from vidstyle.config.settings import Settings
 from vidstyle.console import ProgressMeter
 from vidstyle.errors import UsageError
+from vidstyle.pipeline.job.description import Job
 from vidstyle.pipeline.job.job_inputs import JobInputs
-from vidstyle.pipeline.job.preparation import PreparedJob, prepare_preview
+from vidstyle.pipeline.job.preparation import prepare_preview
 from vidstyle.pipeline.job.tracked_masks import NothingSelectedError, list_presence
 from vidstyle.pipeline.run import run_job
 from vidstyle.pipeline.workspace.frame_store import FrameStore
@@ -64,10 +65,12 @@ class Task(ProgressMeter):
         parameters = self.parameters
         return parameters.job.list_looks()[parameters.find_look(parameters.shot)].settings, 0
 
-    def check_detector(self, job: PreparedJob) -> None:
-        """Adds a warning if a job needs DINOv2, and has to do without."""
-        if job.resolve_detector(job.settings) == "hue":
+    def _open_inputs(self, job: Job) -> None:
+        """Opens a job at preview size. Warns if the job needs DINOv2, and has to do without."""
+        prepared = prepare_preview(job, PREVIEW_SIDE_PX)
+        if prepared.resolve_detector(prepared.settings) == "hue":
             self.warnings["detector"] = f"DINOv2 could not be downloaded: {WITHOUT_DINOV2}."
+        self._inputs = JobInputs(prepared, self.step)
 
     def warn_about_no_person(self, frames: str) -> None:
         """Warns that no person is in `frames`, such as "this frame", and says what follows."""
@@ -97,9 +100,7 @@ class FramePreview(Task):
             parameters = self.parameters
             self.track(range(parameters.frame, parameters.frame + 1))
             self.stage("searching for people" if parameters.select_people else "rendering preview")
-            job = prepare_preview(parameters.preview_job, PREVIEW_SIDE_PX)
-            self.check_detector(job)
-            self._inputs = JobInputs(job, self.step)
+            self._open_inputs(parameters.preview_job)
             # Searching first keeps the search out of the time from which the job is estimated.
             masks = self._inputs.open_schedule(0, self._inputs.masks).at(parameters.content).masks
             if parameters.select_people and masks is not None and not masks[0].std():
@@ -150,9 +151,7 @@ class VideoJob(Task):
         self.track(self.parameters.frames)
         self.parameters.selection.fill_directory()
         job = self.parameters.job
-        preview_job = prepare_preview(job, PREVIEW_SIDE_PX)
-        self.check_detector(preview_job)
-        self._inputs = JobInputs(preview_job)
+        self._open_inputs(job)
         self._content_frames = self._inputs.source.frames()
         try:
             output = run_job(self.parameters.stored_job, self, overwrite=True, keep_workspace=True)

@@ -2,6 +2,7 @@
 
 import html
 from collections.abc import Callable
+from dataclasses import dataclass
 from functools import cache, partial
 from pathlib import Path
 from typing import Any
@@ -32,64 +33,76 @@ nest components, declare them in a `with` block on the result.
 
 _OUTPUT_SIDES_PX = (1920, 1280, 960, 640, 320)
 """Choices for the longest side of the output, in pixels. Only sides below the input's are shown."""
+_AMOUNT_SLIDERS = (
+    ("strength", "Strength", "Fades the result to the original."),
+    ("preserve-color", "Preserve colours", None),
+    ("preserve-brightness", "Preserve brightness", "Keeps nights and title cards dark."),
+    ("preserve-skin", "Preserve skin tones", "At 0, skin and hair take the style's colours."),
+    ("preserve-faces", "Preserve faces", "At 0, faces and skin get the style's full strokes."),
+)
+"""The name, the label and the hint of each slider that runs from 0 to 1."""
 _BACKGROUND_TINT_RGB = (50, 60, 110)
 """Colour, as 8-bit RGB, that is blended over everything outside the selection."""
 _BRUSH_SCRIPT = Path(__file__).with_name("brush.js").read_text("utf-8")
 """JavaScript that captures the clicks and drags with which the user selects objects."""
 
-_Dropzone = partial(gr.File, show_label=False, elem_classes="dropzone")
-"""Creates an unlabelled area onto which a file can be dropped. The area takes any file, since only
-reading a file tells whether it is a video or an image."""
-_ImagesDropzone = partial(_Dropzone, file_count="multiple")
-"""Creates an unlabelled area onto which several images can be dropped."""
-_Slider = partial(gr.Slider, buttons=[])
-"""Creates a slider without a reset button."""
+
+@dataclass(frozen=True)
+class _Widgets:
+    """Declares the components through which the user edits. A running job disables all of them."""
+
+    studio: Studio
+    declare: Declare
+
+    def control(self, component_type: Any, name: str, label: str, **properties: Any) -> None:
+        """Declares a component that shows and sets the `Parameters` field of the same name.
+
+        An optional property `convert` turns the user's input into the field's value.
+        """
+        field = name.replace("-", "_")
+        convert = properties.pop("convert", lambda value: value)
+        properties["value"] = getattr(self.studio.parameters.displayed, field)
+        properties["on_input"] = lambda value: self.studio.update(**{field: convert(value)})
+        self._declare(component_type, name, label=label, **properties)
+
+    def slider(self, name: str, label: str, hint: str | None = None, **properties: Any) -> None:
+        """Declares a `control` that is a slider without a reset button."""
+        self.control(gr.Slider, name, label, info=hint, buttons=[], **properties)
+
+    def button(self, name: str, label: str, on_click: object = None, **properties: Any) -> None:
+        """Declares a button. Without `on_click`, `page` attaches the handler."""
+        self._declare(gr.Button, name, value=label, on_click=on_click, **properties)
+
+    def dropzone(self, name: str, on_upload: object, **properties: Any) -> None:
+        """Declares an area that takes any file, since only reading a file tells its type."""
+        properties |= {"value": None, "show_label": False, "elem_classes": "dropzone"}
+        self._declare(gr.File, name, on_upload=on_upload, **properties)
+
+    def _declare(self, *arguments: Any, enabled: bool = True, **properties: Any) -> None:
+        self.declare(*arguments, interactive=enabled and not self.studio.is_running, **properties)
 
 
 def render(studio: Studio, declare: Declare) -> None:
     """Declares every component of the page, with the properties for the studio's current state."""
-
-    def control(
-        component_type: Any,
-        name: str,
-        convert: Callable[[Any], Any] = lambda value: value,
-        **properties: Any,
-    ) -> None:
-        """Declares a component that shows and sets the `Parameters` field of the same name.
-
-        Args:
-            convert: a function that turns the user's input into the field's value.
-        """
-        field = name.replace("-", "_")
-        declare(
-            component_type,
-            name,
-            on_input=lambda value: studio.update(**{field: convert(value)}),
-            value=getattr(studio.parameters.displayed, field),
-            interactive=not studio.is_running,
-            **properties,
-        )
-
+    ui = _Widgets(studio, declare)
     with declare(gr.Row, "studio"):
         with declare(gr.Column, "viewport", scale=5, min_width=320):
-            _render_viewport(studio, declare, control)
+            _render_viewport(studio, declare, ui)
         with declare(gr.Column, "sidebar", scale=2, min_width=320):
-            _render_sidebar(studio, declare, control)
+            _render_sidebar(studio, declare, ui)
 
 
-def _render_viewport(studio: Studio, declare: Declare, control: Declare) -> None:
+def _render_viewport(studio: Studio, declare: Declare, ui: _Widgets) -> None:
     """Declares the preview, object selection, paintings and the result."""
     parameters = studio.parameters
     selection = parameters.selection
     is_selecting = parameters.mask_mode is None
-    has_selection = bool(selection.objects)
     paintings = parameters.paintings
     last_index = parameters.source.info.frames - 1
     result = studio.result
     video = result if result and result.suffix == ".mp4" else None
     is_video_current = video and studio.video_job.output
-    editing_tool = partial(declare, interactive=not studio.is_running)
-    editing_tool(_Dropzone, "open", on_upload=studio.open, value=None)
+    ui.dropzone("open", studio.open)
     declare(
         gr.ImageSlider,
         "preview",
@@ -108,69 +121,33 @@ def _render_viewport(studio: Studio, declare: Declare, control: Declare) -> None
         js_on_load=_BRUSH_SCRIPT,
     )
     declare(gr.HTML, "hint", value=_selection_hint(selection), visible=is_selecting)
-    _render_shots(studio, declare, parameters.has_cuts and not is_selecting)
-    frame_slider = partial(control, _Slider, convert=round, maximum=max(last_index, 1), step=1)
+    _render_shots(studio, declare, ui, parameters.has_cuts and not is_selecting)
+    frame_slider = partial(ui.slider, convert=round, maximum=max(last_index, 1), step=1)
     with declare(gr.Row, "frames", visible=last_index > 0):
         # With these limits, the page holds back a half-typed number that is outside the range.
         first = min(parameters.frames[0], parameters.frame)
         last = max(parameters.frames[-1], parameters.frame, first + 1)
-        frame_slider("frame", label="Frame", scale=2, minimum=first, maximum=last)
-        frame_slider("first-frame", label="Stylize from")
-        frame_slider("last-frame", label="to")
-    control(
-        gr.Radio,
-        "mask-mode",
-        choices=[
-            ("Keep original", "exclude"),
-            ("Stylize only it", "only"),
-            *_style_choices(studio),
-        ],
-        visible=has_selection or parameters.select_people,
-        label="Selected object: keep the original, stylize only it, or give it its own style",
-    )
+        frame_slider("frame", "Frame", scale=2, minimum=first, maximum=last)
+        frame_slider("first-frame", "Stylize from")
+        frame_slider("last-frame", "to")
+    modes = [("Keep original", "exclude"), ("Stylize only it", "only"), *_style_choices(studio)]
+    label = "Selected object: keep the original, stylize only it, or give it its own style"
+    ui.control(gr.Radio, "mask-mode", label, choices=modes, visible=parameters.has_selection)
     with declare(gr.Row, "selection"):
-        editing_tool(
-            gr.Button,
-            "select",
-            on_click=studio.begin_selection,
-            value=_select_label(selection),
-            visible=not (is_selecting or parameters.select_people),
-        )
-        control(
-            gr.Checkbox,
-            "select-people",
-            label="Select all people",
-            visible=not (is_selecting or has_selection),
-        )
-        editing_tool(
-            gr.Button,
-            "add-object",
-            on_click=studio.add_object,
-            value="Add another object",
-            visible=is_selecting and has_selection and not selection.starts_object,
-        )
-        editing_tool(
-            gr.Button,
-            "undo",
-            on_click=studio.undo_selection,
-            value=_undo_label(parameters),
-            visible=is_selecting or has_selection,
-        )
+        can_select = not (is_selecting or parameters.select_people)
+        can_add = is_selecting and bool(selection.objects) and not selection.starts_object
+        uses_brush = is_selecting or bool(selection.objects)
+        ui.button("select", _select_label(selection), studio.begin_selection, visible=can_select)
+        ui.control(gr.Checkbox, "select-people", "Select all people", visible=not uses_brush)
+        ui.button("add-object", "Add another object", studio.add_object, visible=can_add)
+        ui.button("undo", _undo_label(parameters), studio.undo_selection, visible=uses_brush)
     with declare(gr.Row, "keyframe-tools", visible=last_index > 0 and not is_selecting):
-        editing_tool(
-            gr.Button,
-            "export-frame",  # `page` attaches the handler, which starts a download
-            value="Export this frame to edit as a keyframe",
-            visible=parameters.frame not in paintings,
+        painted = parameters.frame in paintings
+        ui.button("export-frame", "Export this frame to edit as a keyframe", visible=not painted)
+        ui.button(
+            "remove-keyframe", "Remove this keyframe", studio.remove_painting, visible=painted
         )
-        editing_tool(
-            gr.Button,
-            "remove-keyframe",
-            on_click=studio.remove_painting,
-            value="Remove this keyframe",
-            visible=parameters.frame in paintings,
-        )
-        editing_tool(_ImagesDropzone, "add-keyframes", on_upload=studio.add_paintings, value=None)
+        ui.dropzone("add-keyframes", studio.add_paintings, file_count="multiple")
     thumbnails = [(path, str(index)) for index, path in paintings.items()]
     declare(
         gr.Gallery,
@@ -195,7 +172,7 @@ def _render_viewport(studio: Studio, declare: Declare, control: Declare) -> None
     declare(gr.HTML, "results", value=earlier, visible=bool(earlier))
 
 
-def _render_shots(studio: Studio, declare: Declare, is_visible: bool) -> None:
+def _render_shots(studio: Studio, declare: Declare, ui: _Widgets, is_visible: bool) -> None:
     """Declares the strip of shots and its tools. With a chosen shot, the strip always shows."""
     parameters = studio.parameters
     look = parameters.looks.get(parameters.shot, {}) if parameters.shot else {}
@@ -208,30 +185,17 @@ def _render_shots(studio: Studio, declare: Declare, is_visible: bool) -> None:
         visible=has_strip,
         js_on_load=STRIP_SCRIPT,
     )
-    is_idle = not studio.is_running
     with declare(gr.Row, "shot-tools", visible=is_visible and parameters.edits_shot):
-        declare(
-            gr.Button,
-            "as-filmed",
-            on_click=partial(studio.update, styles=[]),
-            value="Leave as filmed",
-            interactive=is_idle and look.get("styles") != [],
-        )
-        declare(
-            gr.Button,
-            "reset-look",
-            on_click=studio.reset_look,
-            value="Return to the film's look",
-            interactive=is_idle and (bool(look) or parameters.shot in studio.awaited_styles),
-        )
+        unstylize = partial(studio.update, styles=[])
+        has_look = bool(look) or parameters.shot in studio.awaited_styles
+        ui.button("as-filmed", "Leave as filmed", unstylize, enabled=look.get("styles") != [])
+        ui.button("reset-look", "Return to the film's look", studio.reset_look, enabled=has_look)
     with declare(gr.Row, "looks-tools", visible=is_visible):
         declare(gr.Button, "save-looks", value="Save the looks")  # `page` attaches the handler
-        declare(
-            _Dropzone, "load-looks", on_upload=studio.load_looks, value=None, interactive=is_idle
-        )
+        ui.dropzone("load-looks", studio.load_looks)
 
 
-def _render_sidebar(studio: Studio, declare: Declare, control: Declare) -> None:
+def _render_sidebar(studio: Studio, declare: Declare, ui: _Widgets) -> None:
     """Declares the style controls, the status line and the job's buttons."""
     parameters = studio.parameters
     video_job = studio.video_job
@@ -239,64 +203,31 @@ def _render_sidebar(studio: Studio, declare: Declare, control: Declare) -> None:
     input_side = max(info.size)
     smaller_sides = [side for side in _OUTPUT_SIDES_PX if side < input_side]
     with declare(gr.Column, "controls"):
-        control(
+        ui.control(
             gr.CheckboxGroup,
             "styles",
+            "Style",
             # Only "Leave as filmed" takes a shot's last style away.
             convert=lambda styles: styles or _list_shot_styles(studio.parameters),
             choices=_style_choices(studio),
-            label="Style",
             info="Select none to use your keyframes as the style." if parameters.paintings else "",
         )
         declare(gr.HTML, "thumbnails", value=_thumbnail_css(*studio.available_styles))
-        declare(
-            _ImagesDropzone,
-            "add-styles",
-            on_upload=studio.add_styles,
-            value=None,
-            interactive=not studio.is_running,
-        )
-        control(gr.Checkbox, "blend-styles", label="Blend several styles")
-        control(
-            _Slider,
-            "weight",
-            minimum=WEIGHT_LIMITS[0],
-            maximum=WEIGHT_LIMITS[1],
-            step=0.1,
-            label="Style weight",
-            info="From the input to an abstract painting.",
-        )
-        control(_Slider, "scale", minimum=0.25, maximum=4, step=0.05, label="Style scale")
-        control(
-            gr.Checkbox,
-            "motifs",
-            label="Motifs",
-            info="The style's own tiles, facets or dots. Clearest at a style weight of 5.",
-        )
-        amount_slider = partial(control, _Slider, maximum=1, step=0.05)
-        amount_slider("strength", label="Strength", info="Fades the result to the original.")
-        amount_slider("preserve-color", label="Preserve colours")
-        amount_slider(
-            "preserve-brightness",
-            label="Preserve brightness",
-            info="Keeps nights and title cards dark.",
-        )
-        amount_slider(
-            "preserve-skin",
-            label="Preserve skin tones",
-            info="At 0, skin and hair take the style's colours.",
-        )
-        amount_slider(
-            "preserve-faces",
-            label="Preserve faces",
-            info="At 0, faces and skin get the style's full strokes.",
-        )
+        ui.dropzone("add-styles", studio.add_styles, file_count="multiple")
+        ui.control(gr.Checkbox, "blend-styles", "Blend several styles")
+        low, high = WEIGHT_LIMITS
+        hint = "From the input to an abstract painting."
+        ui.slider("style-weight", "Style weight", hint, minimum=low, maximum=high, step=0.1)
+        ui.slider("style-scale", "Style scale", minimum=0.25, maximum=4, step=0.05)
+        hint = "The style's own tiles, facets or dots. Clearest at a style weight of 5."
+        ui.control(gr.Checkbox, "motifs", "Motifs", info=hint)
+        for name, label, effect in _AMOUNT_SLIDERS:
+            ui.slider(name, label, effect, maximum=1, step=0.05)
         with declare(gr.Row, "output"):
             sizes = [(f"{input_side} (original)", 0), *smaller_sides]
-            control(
-                gr.Dropdown, "preset", choices=["draft", "balanced", "fine", "film"], label="Preset"
-            )
-            control(gr.Dropdown, "size", choices=sizes, label="Output size in pixels")
+            presets = ["draft", "balanced", "fine", "film"]
+            ui.control(gr.Dropdown, "preset", "Preset", choices=presets)
+            ui.control(gr.Dropdown, "size", "Output size in pixels", choices=sizes)
     with declare(gr.Column, "actions"):
         declare(gr.HTML, "status", value=_status_html(studio))
         declare(
@@ -415,7 +346,7 @@ def _brush_html(selection: Selection, frame: Frame) -> str:
 
 def _status_html(studio: Studio) -> str:
     """Returns a progress bar, the estimated duration of the job, any error, and all warnings."""
-    video_job, task = studio.video_job, studio.task
+    parameters, video_job, task = studio.parameters, studio.video_job, studio.task
     has_ended = video_job.error or video_job.output
     status = ""
     if not (has_ended or studio.future.done()):
@@ -423,8 +354,8 @@ def _status_html(studio: Studio) -> str:
     seconds = None if has_ended or studio.is_running else studio.estimate_seconds()
     if seconds is not None:
         status += _describe_work(studio, seconds)
-        status += _describe_enlargement(studio.parameters)
-        if studio.parameters.has_untracked_people:
+        status += _describe_enlargement(parameters)
+        if parameters.select_people and parameters.frames not in parameters.tracked_ranges:
             status += (
                 "Tracking the people comes on top, once per clip and range, and can take longer."
             )
