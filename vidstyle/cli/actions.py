@@ -12,14 +12,15 @@ from pathlib import Path
 
 from vidstyle.cli.arguments import Parser, list_presets, settings_of
 from vidstyle.config.flags import flag_values, format_flags, format_path, quote_words
+from vidstyle.config.sections import FLAG_TABLE
 from vidstyle.console import format_duration, log_to_terminal
 from vidstyle.errors import UsageError, translate_memory_errors
 from vidstyle.paths import advise_directory, identify_file, to_path, to_paths
 from vidstyle.progress import Progress
 
 _MAX_NEIGHBOR_STYLES = 4
-"""Most styles before the last one that may come from the directory of an input image, unless
-weights or masks show that the styles are meant. More are taken for the files of a wildcard."""
+"""Largest number of styles, not counting the last, that may lie beside an input image. Without
+blend weights or masks, a larger number is taken as the expansion of a wildcard."""
 _PREVIEW_PRESETS = "balanced,bold,motifs,broad-strokes,small-strokes,own-colors"
 """The presets that `--preview` compares, unless `--preset` lists others."""
 
@@ -55,9 +56,7 @@ def run_studio(argv: Sequence[str]) -> None:
     parser.add_argument(
         "styles", metavar="STYLE", type=to_path, nargs="*", help="extra style image to offer"
     )
-    parser.add_argument(
-        "--device", default="auto", help="compute device: auto, cpu, cuda, cuda:1, or mps"
-    )
+    parser.add_argument("--device", default="auto", help=FLAG_TABLE["device"].help)
     parser.add_argument(
         "--host",
         metavar="ADDRESS",

@@ -36,7 +36,7 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 def _run_command(argv: list[str], interrupted_message: str, signals: list[int]) -> int:
-    """Runs a command line, and returns the exit code. `signals` has the signal that ends it."""
+    """Runs a command line, and returns the exit code. `signals` lists any received signal."""
     configure_runtime()
     if not argv or "--help-all" in split_at_dashes(argv)[0]:
         build_parser(full_help=bool(argv)).print_help()
@@ -57,7 +57,7 @@ def _run_command(argv: list[str], interrupted_message: str, signals: list[int]) 
     except KeyboardInterrupt as interrupt:
         if signal.getsignal(signal.SIGINT) != signal.SIG_IGN:
             signal.signal(signal.SIGINT, lambda *_: None)  # or the message could appear twice
-        notes = getattr(interrupt, "__notes__", None)  # of work that cannot be resumed
+        notes = getattr(interrupt, "__notes__", None)  # added by work that cannot be resumed
         print_message(f"Interrupted. {notes[0]}" if notes else interrupted_message)
         return 128 + (signals[0] if signals else signal.SIGINT)
     except VidstyleError as error:

@@ -277,7 +277,7 @@ class Stylizer:
         finishers = []
         for look in self._looks:
             is_texture = not (engines[look].styles or look.settings.content_weight)
-            if is_texture:  # like the input
+            if is_texture:  # the input serves as the style
                 engines[look] = engines[look].with_styles([to_style(first[0])])
             engines[look] = engines[look].choose_styles(paintings, len(masks))
             style_count = engines[look].count_styles(bool(paintings))
@@ -341,7 +341,7 @@ class Stylizer:
         return indices
 
     def _warn_about_ignored(self, style_count: int, mask_count: int, is_still: bool) -> None:
-        """Warns about keywords that cannot act: once, not for each image of a data set."""
+        """Warns about keywords that cannot act. Only the first call warns, not each image."""
         unmet = self._settings.find_unmet_mask_needs(style_count, mask_count)
         if is_still:
             unmet.add("video input")
