@@ -149,7 +149,7 @@ def test_flat_new_pixels_get_large_strokes(color, preset, is_rebuilt, monkeypatc
 
     detail = measure_coarse_detail()
     monkeypatch.setattr(
-        "vidstyle.nst.image_stylizer.ImageStylizer._find_large_strokes",
+        "vidstyle.nst.frame_stylizer.FrameStylizer._find_large_strokes",
         lambda _self, _level, inputs: 0 * inputs.content,
     )
     assert (detail > 1.15 * measure_coarse_detail()) == is_rebuilt
