@@ -71,24 +71,27 @@ class Objective:
 
 @dataclass(frozen=True, kw_only=True)
 class UnreadStep(Step):
-    """A step whose `losses` are still on a GPU, as the names and one row of `read_losses`."""
+    """A step whose losses are still on the device, as `Objective.names` and `Objective.values`."""
 
     names: Sequence[str]
     values: Tensor
 
 
-def read_losses(names: Sequence[str], values: Tensor) -> list[dict[str, float]]:
-    """Returns the loss terms of each evaluation by name, given its `Objective.values` as a row.
+def read_losses(step: Step) -> Step:
+    """Returns an `UnreadStep` as a plain step with `losses`, and any other step as it is.
 
     Raises:
         VidstyleError: a loss or a gradient is NaN or infinite.
     """
-    rows = values.cpu().tolist()
-    if not all(math.isfinite(sum(row)) for row in rows):
+    if not isinstance(step, UnreadStep):
+        return step
+    values = step.values.cpu().tolist()
+    if not math.isfinite(sum(values)):
         raise VidstyleError(
             "the loss is not finite; lower the loss weights, check --model, or set --device to cpu"
         )
-    return [dict(zip(names, row[:-1], strict=True)) for row in rows]
+    losses = dict(zip(step.names, values[:-1], strict=True))
+    return Step(step.frame, step.fraction, step.image, losses)
 
 
 def _damp_chroma_gradient(image: Tensor) -> Tensor:
