@@ -1,13 +1,11 @@
 """Stylizes a frame between two keyframes: its content image, its new pixels and its steps."""
 
 from functools import partial
-from typing import NamedTuple
 
 import torch
 from torch import Tensor
 
-from vidstyle.color.transfer import ShotColors, inpaint_colors
-from vidstyle.config.settings import Settings
+from vidstyle.color.transfer import inpaint_colors
 from vidstyle.nst.inputs import StylizationInputs, WarmStart
 from vidstyle.nst.levels import LevelRunner
 from vidstyle.nst.schedule import PyramidLevel, plan_large_strokes
@@ -34,23 +32,11 @@ _MAX_SEARCHED_SKIN = 0.9
 """Value of the mask of skin from which new pixels get no search for large strokes."""
 
 
-class FrameStylizer(NamedTuple):
-    """The part of an `ImageStylizer` that never waits for a GPU, and so can be replayed.
+class FrameStylizer(LevelRunner):
+    """Adds the operations on a frame between keyframes, which never wait for a GPU, to the runner.
 
     Images are (1, 3, H, W) float32 RGB in [0, 1], on the network's device.
     """
-
-    runner: LevelRunner
-
-    @property
-    def settings(self) -> Settings:
-        """The settings in effect."""
-        return self.runner.settings
-
-    @property
-    def colors(self) -> ShotColors:
-        """The shot's colour transfer."""
-        return self.runner.colors
 
     def build_content(self, frame: Tensor, blend: StyleBlend, people: People[Tensor]) -> Tensor:
         """Returns the content image: a frame in the colours of the styles, with outlines.
@@ -97,7 +83,7 @@ class FrameStylizer(NamedTuple):
         skin = self.settings.preserve_faces * people.skin
         saliency = Saliency(start.reinitialize, protection=skin, spared=skin, people=people)
         inputs = StylizationInputs(blend, colors, start, saliency)
-        image = self.runner.sample_strokes(level, colors, inputs)
+        image = self.sample_strokes(level, colors, inputs)
         # The style's patches would replace a painting's colours, and would slow a draft down.
         if not inpaint and self.settings.network_width != "pruned":
             patches = plan_large_strokes(level, size_of(frame))
@@ -133,7 +119,7 @@ class FrameStylizer(NamedTuple):
         saliency = Saliency(weight, protection=skin, spared=skin, people=people)
         inputs = StylizationInputs(blend, content, start, saliency).resize(level.size)
         before = inputs.start.image
-        image = self.runner.optimize(level, before, inputs, on_step, may_cover_all=True)
+        image = self.optimize(level, before, inputs, on_step, may_cover_all=True)
         # A weak or blended style clamps only in part, which must not add up from frame to frame.
         clamp = partial(self.colors.clamp_chroma, blend=inputs.blend)
         return clamp(image) - clamp(before)
@@ -154,4 +140,4 @@ class FrameStylizer(NamedTuple):
         # Skin would discard its patches, so the search for them is saved.
         searched = inputs.start.reinitialize * (skin < _MAX_SEARCHED_SKIN)
         inputs = inputs._replace(start=inputs.start._replace(reinitialize=searched))
-        return self.runner.replace_patches(level, start, inputs) - start
+        return self.replace_patches(level, start, inputs) - start
