@@ -46,8 +46,6 @@ _FINISHED_AHEAD_FRAMES = 1
 
 type _Planned = tuple[Interval, Keyframe | None]
 """An interval, and the interval's stylized keyframe if the method has one."""
-type _Started = tuple[Interval, FrameContent | None]
-"""An interval, and the content of the frame before it, unless the interval starts a shot."""
 type _Rendered = tuple[FrameAnalysis, Tensor, PropagationState | None]
 """A frame, its rendered image, and the state if the frame is a keyframe, all on the CPU."""
 
@@ -170,12 +168,12 @@ def stylize_shot(
         if start is not None:
             given = next(analyses)._replace(given_keyframe=first.normalize_finished(start))
             started, first_length = chain([given], analyses), 1
-        intervals = split_into_intervals(started, context, first_length, read_end)
+        intervals = split_into_intervals(started, context, content, first_length, read_end)
 
         # 4. Stylize each interval: first its keyframe, then all frames.
         optimizer = FrameOptimizer(context, lru_cache(1)(Canvas.oversample))
         state = move(checkpoint.state, context.device) if checkpoint else None
-        with closing(_add_keyframes(intervals, content, state, optimizer)) as planned:
+        with closing(_add_keyframes(intervals, state, optimizer)) as planned:
             yield from _render_intervals(planned, state, optimizer)
 
 
@@ -216,10 +214,7 @@ def _append_end_keyframe(
 
 
 def _add_keyframes(
-    intervals: Iterator[Interval],
-    content: FrameContent | None,
-    state: PropagationState | None,
-    optimizer: FrameOptimizer,
+    intervals: Iterator[Interval], state: PropagationState | None, optimizer: FrameOptimizer
 ) -> Generator[_Planned]:
     """Yields each interval with its stylized keyframe, which depends only on the keyframe before.
 
@@ -228,29 +223,20 @@ def _add_keyframes(
     its intermediate images are shown at once.
 
     Args:
-        content, state: the frame and the state before the intervals. None at the start of a shot.
+        state: the state before the intervals. None at the start of a shot.
     """
     context = optimizer.context
     has_keyframes = not context.settings.video_mode.is_published
     keyframe = state.keyframe if state else None
 
-    def pair_with_starts(start: FrameContent | None) -> Iterator[_Started]:
-        for interval in intervals:
-            yield interval, start
-            start = interval.frames[-1].content
+    def prepare(interval: Interval) -> Interval:
+        if has_keyframes and (interval.start or len(interval.frames) > 1):
+            interval = interval.follow_camera(context.flow_estimator.is_noisy)
+        return interval.chain_flows()
 
-    def prepare(item: _Started) -> _Started:
-        interval, start = item
-        if has_keyframes and (start or len(interval.frames) > 1):
-            # Mark a static camera, or else make the flow of flat regions follow the camera.
-            is_flow_noisy = context.flow_estimator.is_noisy
-            interval = interval.follow_camera(start or interval.frames[0].content, is_flow_noisy)
-        return interval.chain_flows(), start
-
-    def add_keyframe(item: _Started, optimizer: FrameOptimizer = optimizer) -> _Planned:
+    def add_keyframe(interval: Interval, optimizer: FrameOptimizer = optimizer) -> _Planned:
         nonlocal keyframe
-        interval, start = item
-        if start is None or interval.has_given_keyframe:
+        if interval.start is None or interval.has_given_keyframe:
             keyframe = optimizer.stylize(interval.frames[-1].upload(context.device))
         elif not has_keyframes:
             keyframe = None
@@ -258,19 +244,19 @@ def _add_keyframes(
             keyframe = propagation.stylize_keyframe(interval, keyframe, optimizer)
         return interval, keyframe
 
-    def add_keyframe_ahead(item: _Started) -> tuple[_Planned, list[Step]]:
+    def add_keyframe_ahead(interval: Interval) -> tuple[_Planned, list[Step]]:
         """Records the optimiser's steps, since `on_step` must run on the calling thread."""
         steps: list[Step] = []
         recording = replace(
             optimizer, context=replace(context, on_step=steps.append), unread_steps=[]
         )
-        planned = add_keyframe(prepare(item), recording)
+        planned = add_keyframe(prepare(interval), recording)
         recording.take_steps()()
         return planned, steps
 
-    items = pair_with_starts(content)
-    yield from map(add_keyframe, map(prepare, islice(items, 1 if context.runs_ahead else None)))
-    ahead = partial(parallel_map, items=items, count=1, is_lane=True, in_order=True)
+    unthreaded = islice(intervals, 1 if context.runs_ahead else None)
+    yield from map(add_keyframe, map(prepare, unthreaded))
+    ahead = partial(parallel_map, items=intervals, count=1, is_lane=True, in_order=True)
     if context.device.type != "cpu":
         with closing(ahead(prepare)) as prepared:
             yield from map(add_keyframe, prepared)

@@ -28,6 +28,8 @@ class Interval(NamedTuple):
 
     frames: list[FrameAnalysis]
     """The analyses of the interval's frames, in order. The last frame is the keyframe."""
+    start: FrameContent | None
+    """The content of the frame before the interval. None at the start of a shot."""
     has_end_keyframe: bool = False
     """Whether the keyframe is an `EndKeyframe`, which only follows the frames to stylize."""
     flows: IntervalFlows | None = None
@@ -56,16 +58,16 @@ class Interval(NamedTuple):
         return [frame for frame in self.frames if not frame.source.is_black]
 
     @timed("optical flow")
-    def follow_camera(self, start: FrameContent, is_flow_noisy: bool) -> Interval:
+    def follow_camera(self, is_flow_noisy: bool) -> Interval:
         """Returns the interval with a static camera marked, or else with a stabilized flow.
 
         The interval is judged as a whole, since the motion of a slow zoom from one frame to the
         next is smaller than the error of the flow.
 
         Args:
-            start: the content of the frame before the interval, or of a shot's first frame.
             is_flow_noisy: whether the flow follows noise in flat regions, as Farnebäck's flow does.
         """
+        start = self.start or self.frames[0].content
         # The middle frame reveals a camera that has moved away and back.
         ends = self.frames[-1].content, self.frames[len(self.frames) // 2].content
         first = view_array(start.image)
@@ -100,6 +102,7 @@ class Interval(NamedTuple):
 def split_into_intervals(
     analyses: Iterator[FrameAnalysis],
     context: ShotContext,
+    start: FrameContent | None,
     first_length: int,
     read_end: Callable[[], FloatArray] | None,
 ) -> Iterator[Interval]:
@@ -109,6 +112,7 @@ def split_into_intervals(
     `VideoMode.interval_frames` frames.
 
     Args:
+        start: the `Interval.start` of the first interval.
         first_length: the number of frames of a shot's first interval, usually 1, or 0 if a
             keyframe precedes `analyses`.
         read_end: if the last of `analyses` is an `EndKeyframe`, the function that returns its
@@ -119,8 +123,8 @@ def split_into_intervals(
     reserve = END_BLEND_FRAMES if read_end else 0
     pending: list[FrameAnalysis] = []
     while pending := pending or [*islice(analyses, 1)]:
-        start = pending[0].source.index
-        ahead = (index - start for index in context.paintings if index >= start)
+        first = pending[0].source.index
+        ahead = (index - first for index in context.paintings if index >= first)
         distance = min(ahead, default=sys.maxsize)
         length = min(first_length or max_length, max_length)
         # A painting counts only once its frame has been read, since it may belong to a later shot.
@@ -141,8 +145,8 @@ def split_into_intervals(
         if first_length and read_end:  # the shot needs a keyframe of its own to blend from
             length = min(length, len(pending) - 1)
         end = read_end if length == len(pending) else None
-        yield _create_interval(pending[:length], end, is_first=first_length > 0)
-        first_length, pending = 0, pending[length:]
+        yield _create_interval(pending[:length], start, end)
+        start, first_length, pending = pending[length - 1].content, 0, pending[length:]
 
 
 def _warn_about_reach(painted: Frame) -> None:
@@ -156,22 +160,20 @@ def _warn_about_reach(painted: Frame) -> None:
 
 
 def _create_interval(
-    frames: list[FrameAnalysis], read_end: Callable[[], FloatArray] | None, is_first: bool
+    frames: list[FrameAnalysis],
+    start: FrameContent | None,
+    read_end: Callable[[], FloatArray] | None,
 ) -> Interval:
-    """Returns the interval of these frames, which ends in an `EndKeyframe` if `read_end` is set.
-
-    Args:
-        is_first: whether the interval begins a shot, and so has no earlier look to blend from.
-    """
+    """Returns the interval of these frames, which ends in an `EndKeyframe` if `read_end` is set."""
     if frames[-1].given_keyframe is not None:  # the frames before a painting blend into it
         frames = [
             frame._replace(
                 shot=frame.shot._replace(paintings=frames[-1].shot.paintings),
-                painting_weight=1 if is_first else count / len(frames),
+                painting_weight=count / len(frames) if start else 1,  # needs a frame to blend from
             )
             for count, frame in enumerate(frames, 1)
         ]
     if read_end is None:
-        return Interval(frames)
+        return Interval(frames, start)
     end = frames[-1]._replace(given_keyframe=read_end())
-    return Interval([*frames[:-1], end], has_end_keyframe=True)
+    return Interval([*frames[:-1], end], start, has_end_keyframe=True)
