@@ -90,11 +90,6 @@ class Download[ValueT]:
         self._value: ValueT = map_tensors(start, value)
         self._events = [torch.cuda.current_stream(x).record_event() for x in devices if is_cuda(x)]
 
-    @property
-    def is_pending(self) -> bool:
-        """Whether `wait` may have to wait."""
-        return bool(self._events)
-
     def wait(self) -> ValueT:
         """Returns the value on the CPU. Must be called on the thread that uses the GPU."""
         if self._events:

@@ -7,6 +7,7 @@ primitives is written once, for tensors on any device. Most primitives take arra
 from collections.abc import Callable
 from functools import wraps
 from importlib import import_module
+from itertools import chain
 from typing import TYPE_CHECKING, Any, cast
 
 import cv2
@@ -101,9 +102,7 @@ def map_channels(
 
     planes = image.numpy()
     result = np.empty((*planes.shape[:2], *(size or planes.shape[2:])), planes.dtype)
-    pairs = [
-        pair for batch in zip(planes, result, strict=True) for pair in zip(*batch, strict=True)
-    ]
+    pairs = [*zip(chain(*planes), chain(*result), strict=True)]
     if samples and len(pairs) > 2:
         result.fill(0)
         pairs = [pair for pair in pairs if cv2.hasNonZero(pair[0])]

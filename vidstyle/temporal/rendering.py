@@ -10,8 +10,9 @@ from functools import partial
 
 import torch
 from torch import Tensor
+from torch.nn.functional import softshrink
 
-from vidstyle.ops.filters import gaussian_blur, is_blank, mean_channel, ramp, soft_threshold
+from vidstyle.ops.filters import gaussian_blur, is_blank, mean_channel, ramp
 from vidstyle.ops.pixels import to_pixels
 from vidstyle.ops.resize import resample
 from vidstyle.synthesis.sharpness import restore_variance
@@ -41,7 +42,7 @@ def render(canvas: Canvas, content: FrameContent) -> Tensor:
     the contrast that warping has removed, and changed detail is replaced.
     """
     change = content.noise.remove(content.descriptor[:, :3] - canvas.descriptor[:, :3])
-    change = soft_threshold(gaussian_blur(change, _CHANGE_SIGMA_PX), _CODEC_NOISE_GREY_LEVELS)
+    change = softshrink(gaussian_blur(change, _CHANGE_SIGMA_PX), _CODEC_NOISE_GREY_LEVELS)
     image = canvas.to_image(_keep_hue_of_people(canvas, change))
     image = restore_variance(image, canvas.maps.narrow(1, Map.FINE_VARIANCE, 2))
     mask = ramp(canvas.get(Map.CHANGED_DETAIL), *_REPLACED_COVERAGES)
@@ -69,7 +70,7 @@ def relight(canvas: Canvas, content: FrameContent, mask: Tensor) -> Canvas:
     matching the frames.
     """
     change = mask * (content.descriptor[:, :3] - canvas.descriptor[:, :3])
-    change = soft_threshold(gaussian_blur(change, _RELIGHT_SIGMA_PX), _CODEC_NOISE_GREY_LEVELS)
+    change = softshrink(gaussian_blur(change, _RELIGHT_SIGMA_PX), _CODEC_NOISE_GREY_LEVELS)
     change = change.clip(-_MAX_RELIGHT_GREY_LEVELS, _MAX_RELIGHT_GREY_LEVELS)
     return canvas.correct(_keep_hue_of_people(canvas, change), change)
 
