@@ -201,7 +201,7 @@ def _find_blas() -> ThreadpoolController:
 
 
 def _restore_flag(backend: object, name: str, value: object) -> None:
-    if name == "fp32_precision":  # a precision that was inherited must stay so
+    if name == "fp32_precision":  # "none" lets a backend inherit the global precision again
         setattr(backend, name, "none")
     if getattr(backend, name) != value:
         setattr(backend, name, value)

@@ -29,13 +29,13 @@ _WARPED_PIXEL_CONTENT_WEIGHT = 0.1
 """Weight of a frame's content loss on warped pixels, relative to new pixels and skin. The content
 image has no strokes, so the full weight would erase the warped strokes."""
 _MAX_SEARCHED_SKIN = 0.9
-"""Value of the mask of skin from which new pixels get no search for large strokes."""
+"""Value of the skin mask, in [0, 1], from which the patch search skips a new pixel."""
 
 
 class FrameStylizer(LevelRunner):
-    """Adds the operations on a frame between keyframes, which never wait for a GPU, to the runner.
+    """A `LevelRunner` that also builds content images, fills new pixels and optimises frames.
 
-    Images are (1, 3, H, W) float32 RGB in [0, 1], on the network's device.
+    These methods never wait for a GPU, and so can be replayed.
     """
 
     def build_content(self, frame: Tensor, blend: StyleBlend, people: People[Tensor]) -> Tensor:

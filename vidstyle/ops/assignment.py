@@ -59,7 +59,7 @@ def search_targets(points: Tensor, targets: Tensor) -> Tensor:
 
 
 def _make_shortlists(points: Tensor, targets: Tensor, groups: Tensor) -> Tensor:
-    """Returns the indices of the targets, (groups, K), that may be the best for some member."""
+    """Returns the indices of the targets, (groups, K), that may be best for a group's points."""
     sizes = groups.bincount(minlength=_GROUPS).clamp_min(1)[:, None]
     means, squares = (
         points.new_zeros(_GROUPS, points.shape[1]).index_add_(0, groups, values) / sizes

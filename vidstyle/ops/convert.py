@@ -49,7 +49,7 @@ def map_tensors(function: Callable[[Any], Any], value: Any, kind: Any = torch.Te
     """Applies a function to each tensor in a value's tuples, lists, dicts and `Movable` objects.
 
     Args:
-        kind: the type to take for tensors.
+        kind: the type of the items to which `function` is applied, if they are not tensors.
     """
     if isinstance(value, kind):
         return function(value)

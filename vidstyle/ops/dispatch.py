@@ -93,8 +93,8 @@ def map_channels(
     Args:
         kernel: a function of an array that takes the array to write to as `dst`.
         size: the size of the result, if it is not the size of `image`.
-        samples: whether the function interpolates, and keeps zeros. It then gets up to four
-            channels at once, which share the weights, and no channel that is all 0.
+        samples: whether `kernel` interpolates, and maps zeros to zeros. Up to four channels are
+            then processed at once, with shared weights, and channels of zeros are skipped.
     """
     if isinstance(image, np.ndarray) or is_interleaved(image):
         return map_pixels(kernel, image)

@@ -37,7 +37,7 @@ _FLAT_SLOPE = 0.004
 _RIDGE_LIMITS = 0.17, 0.42
 """Two heights of a ridge, relative to its gradient, at which a line is transparent and opaque."""
 _TAPS = {-3.0: 0.12, -1.5: 0.23, 0.0: 0.3, 1.5: 0.23, 3.0: 0.12}
-"""Distance along an edge in pixels → Gaussian weight, with which lines are made continuous."""
+"""Gaussian weight by distance along an edge, in pixels, of the blur that makes lines continuous."""
 _DARK_SIDE_SHIFT_PX = 1.0
 """Distance by which a line moves to the dark side of its edge, in pixels. A centred line would eat
 into teeth and white letters."""

@@ -44,7 +44,7 @@ def change_dtype(pixels: Tensor, dtype: torch.dtype) -> Tensor:
 
 
 def widen(pixels: Tensor) -> Tensor:
-    """Returns pixels in the dtype to compute in: their own on a CPU, and float32 on a GPU.
+    """Converts pixels on a GPU to float32, and returns pixels on a CPU unchanged.
 
     A GPU has no arithmetic in 8 bits, and would spend most of its time on converting.
     """

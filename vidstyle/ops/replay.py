@@ -24,11 +24,11 @@ from vidstyle.ops.convert import Movable, is_cuda, map_tensors, move
 logger = logging.getLogger(__name__)
 
 _CALLS_BEFORE_REPLAY = 1
-"""Number of plain calls before a call is recorded. They fill the caches that a graph relies on."""
+"""Number of plain calls before a recording. These calls fill the caches that a graph relies on."""
 _CALLS_BEFORE_RETRY = 32
 """Number of plain calls after a failed recording. It doubles with each further failure."""
 _MAX_SIGNATURES = 256
-"""Number of recent kinds of calls without a graph whose calls are counted."""
+"""Largest number of call signatures without a graph for which repetitions are counted."""
 _MAX_IDLE_CALLS = 1000
 """Number of other calls after which a graph no longer counts as in use, about three intervals."""
 _MAX_MEMORY_FRACTION = 0.3
@@ -114,7 +114,7 @@ class GraphCache:
         self._may_record = True
         self._graphs: dict[Hashable, _Graph] = {}
         self._countdowns: OrderedDict[Hashable, tuple[int, int]] = OrderedDict()
-        """Signature → the plain calls until its recording, and those after a failure."""
+        """Maps a signature to the calls until its recording, and the delay after a failure."""
         self._pool = _Pool(None, None)
         self._scratch_bytes = self._call_count = 0
         with _lock:
@@ -173,7 +173,7 @@ class GraphCache:
         except RuntimeError as error:  # such as too little memory; plain calls still work
             logger.info("cannot replay %s: %s", function.__name__, error)
             self._countdowns[signature] = delay, 2 * delay
-            self._clear()  # only that frees the scratch memory; the others are recorded again
+            self._clear()  # the shared scratch memory is freed only with the last graph
         if signature not in self._graphs:
             torch.cuda.empty_cache()  # no other pool can use the memory of a freed one
         return self._graphs.get(signature)
@@ -202,7 +202,7 @@ class GraphCache:
         others = [x for x in self._all if x._device == self._device and x is not self]
         if sum(cache._count_bytes() for cache in (self, *others)) > limit:
             retry = _CALLS_BEFORE_RETRY, _CALLS_BEFORE_RETRY
-            for other in others:  # they may be idle; if not, they record again after a while
+            for other in others:  # a cache that is still in use records again after a while
                 other._countdowns.update(dict.fromkeys(other._graphs, retry))
                 other._clear()
             torch.cuda.empty_cache()
@@ -302,7 +302,7 @@ def _list_tensors(value: Any) -> _Tensors:
 
 
 def _describe(value: Any, tensors: _Tensors) -> Hashable:
-    """Returns all of a value but the numbers in its tensors, which are added to `tensors`."""
+    """Returns a value's signature, which omits tensor contents. Adds its tensors to `tensors`."""
     if isinstance(value, Tensor):
         if id(value) in tensors:
             return Tensor, [*tensors].index(id(value))

@@ -48,8 +48,8 @@ def split_into_tiles(
             plus margins. Images up to 1024 pixels then have at most 16 tile shapes. GPU backends
             compile and keep a convolution for each shape.
         overhead: the pixels that a split must save, if the tile is small enough already.
-        may_cover_all: whether the tiles only save time. A GPU then gets the tiles of the whole
-            image, whose shapes repeat, and need not be waited for.
+        may_cover_all: whether tiles outside the mask are harmless. On a GPU, the whole image is
+            then covered, so that the tile shapes repeat and the mask need not be downloaded.
     """
     binary = None
     if is_cheap_to_read(mask) or not may_cover_all:

@@ -35,11 +35,11 @@ class Map(IntEnum):
     """The names of the single channels of `Canvas.maps`. Masks are in [0, 1]."""
 
     FACES = 0
-    """Mask of the faces with which the pixels were stylized. `SKIN` and `HAIR` are alike."""
+    """Mask of the faces at the time when each pixel was stylized, like `SKIN` and `HAIR`."""
     SKIN = auto()
     HAIR = auto()
     FINE_VARIANCE = auto()
-    """The strokes' `measure_variance` when they were made, together with `COARSE_VARIANCE`."""
+    """With `COARSE_VARIANCE`, the `measure_variance` at the time when each pixel was stylized."""
     COARSE_VARIANCE = auto()
     BRUSHWORK = auto()
     """Mask of the user's paint that hides the content's fine detail."""
@@ -108,7 +108,7 @@ class Canvas(NamedTuple):
 
     @property
     def correction(self) -> Tensor:
-        """The sum of the smooth changes that belong to the image but not to `pixels`, as RGB."""
+        """The smooth RGB change, (1, 3, h, w) in grey levels, that `to_image` adds to `pixels`."""
         return self.maps[:, _CORRECTION]
 
     @property

@@ -36,7 +36,8 @@ edge. Text exceeds this strength, and most foliage does not."""
 _DENSITY_SIGMA_PX = 0.6
 """Sigma of the window in which thin edges are counted, in working-resolution pixels."""
 _THIN_EDGE_DENSITIES = 0.375, 0.625
-"""Two local densities of thin edges, at which none and all are copied. Glints stay below."""
+"""Two local densities of thin edges, at which no edge and every edge is copied. Glints are too
+sparse to be copied."""
 _STROKE_WEIGHT = 0.5
 """Fraction of their contrast that strokes keep where `replace_detail` changes the detail. With
 more, old text shows through. With less, a moving subject looks like a photograph."""

@@ -118,7 +118,7 @@ class SegmentBounds(NamedTuple):
 
 
 WHOLE_SHOT = SegmentBounds()
-"""The bounds of frames that continue nothing, and blend into nothing."""
+"""The bounds of a whole shot, which has no checkpoint before it and no end keyframe after it."""
 
 
 def stylize_shot(

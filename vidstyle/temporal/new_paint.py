@@ -1,4 +1,4 @@
-"""Gives the new pixels of a frame the paint that the user's paintings have for such pixels."""
+"""Fills the new pixels of a frame with paint from similar regions of the user's paintings."""
 
 import torch
 from torch import Tensor

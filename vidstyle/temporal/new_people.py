@@ -59,7 +59,7 @@ class _Estimate(NamedTuple):
     skin: Tensor
     hair: Tensor
     guessed_hair: Tensor
-    """The new pixels that only their dark colour makes hair."""
+    """The new pixels that count as hair only because of their dark colour."""
     doubts: Tensor
     """The fractions of the frame in which the skin and the hair are doubtful, and the highest value
     of the mask of new pixels, (3,)."""
@@ -72,7 +72,7 @@ class NewPeopleFinder:
         self._search = search
         self._expects_hair = clean_mask(expected.hair).amax().view(1)
         self._unread: list[Tensor] = []
-        """The arguments of `_back_off`, which are read with the next frame's doubts."""
+        """The arguments of `_back_off`. Reading them with the next frame's doubts saves a wait."""
         self._max_doubt = _MAX_DOUBTFUL_FRACTION
 
     @timed("optimisation")
@@ -136,7 +136,7 @@ def _estimate_people(
     unexpected = (hue - skin - hair).clamp_min(0)
     agreed = interior if is_blank(interior) else interior * (_fill_highlights(hue) > 0.5)
     doubt = (new * torch.maximum(unexpected, interior - agreed)).mean()
-    # Far from the warped hair, what only its dark colour makes hair may be a coat.
+    # Far from the warped hair, pixels in the colour of hair may belong to a coat.
     guessed = new * hair * (1 - hue)
     far_guessed = guessed * (1 - grow_mask(warped.hair * (1 - new), limb_px))
     doubts = torch.stack([doubt, far_guessed.mean(), new.amax()])

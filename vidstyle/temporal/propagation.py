@@ -89,8 +89,8 @@ _GIVEN_KEYFRAME_DOMINANCE = 15
 """Combined weight of the two keyframes before a given keyframe, as a multiple of the previous
 frame's weight. High, so that the frames reach a given keyframe without lag."""
 _MAX_TRACE_NOISE_GAIN = 3
-"""Amplification of a dim keyframe from which no traces are renewed. In a dip to black, edges vanish
-only for a moment."""
+"""`NormalizedFrame.noise_gain` from which a keyframe is too dim for `find_traces`. In a dip to
+black, edges vanish only for a moment."""
 _MAX_LANCZOS_SCALE = 2
 """Multiple of the working resolution up to which the previous frame is warped by Lanczos
 interpolation. The faster oversampling would soften the single-pixel strokes of a small frame."""

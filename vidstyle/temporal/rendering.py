@@ -27,7 +27,7 @@ _RELIGHT_SIGMA_PX = 4
 _MAX_RELIGHT_GREY_LEVELS = 24
 """Largest colour change that `relight` applies. With more, a flash in a keyframe would last."""
 _MAX_HIDDEN_GREY_LEVELS = 32
-"""Largest change of the detail that brushwork hides. Fur stays below."""
+"""Largest change of the detail, in grey levels, that brushwork hides. Fur changes by less."""
 _REPLACED_COVERAGES = 0.15, 0.65
 """Two values of `Map.CHANGED_DETAIL` at which none and all of the detail is replaced. A thin line
 covers only a part of a working-resolution pixel."""

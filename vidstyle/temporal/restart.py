@@ -32,7 +32,7 @@ _HALO_PX = 8
 
 
 class Restart(NamedTuple):
-    """The result of `choose_restart`."""
+    """The masks that say which pixels of a keyframe get new strokes."""
 
     region: Tensor
     """The pixels that restart from the content image, with a feathered edge."""
