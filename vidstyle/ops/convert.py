@@ -49,7 +49,7 @@ def map_tensors(function: Callable[[Any], Any], value: Any, kind: Any = torch.Te
     """Applies a function to each tensor in a value's tuples, lists, dicts and `Movable` objects.
 
     Args:
-        kind: the type to take for tensors.
+        kind: the type of the items to which `function` is applied, if they are not tensors.
     """
     if isinstance(value, kind):
         return function(value)
@@ -89,11 +89,6 @@ class Download[ValueT]:
 
         self._value: ValueT = map_tensors(start, value)
         self._events = [torch.cuda.current_stream(x).record_event() for x in devices if is_cuda(x)]
-
-    @property
-    def is_pending(self) -> bool:
-        """Whether `wait` may have to wait."""
-        return bool(self._events)
 
     def wait(self) -> ValueT:
         """Returns the value on the CPU. Must be called on the thread that uses the GPU."""
