@@ -86,7 +86,7 @@ class _Task(Future[Any]):
 
     def start(self) -> None:
         if awaited := [x for x in self._call if isinstance(x, Future) and not x.done()]:
-            waiting = [self]  # a future keeps its callbacks, which must not keep later results
+            waiting = [self]  # a future keeps its callbacks, so this one must drop the task
             return awaited[0].add_done_callback(lambda _: waiting.pop().start())
         try:
             self._pool.submit(self._run)

@@ -115,7 +115,7 @@ def stylize_segment(
 
 
 def _find_start(store: FrameStore, segment: Segment, index: int) -> tuple[int, SegmentBounds]:
-    """Returns the frame with which to begin to reach an index, and what that frame goes on from.
+    """Returns where stylization must restart to reach `index`, and the state that it continues.
 
     Another version's checkpoints do not fit, and this version would not repeat its strokes. A shot
     that it has begun therefore goes on from the frame before the index.

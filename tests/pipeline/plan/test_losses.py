@@ -12,7 +12,15 @@ import torch
 from tests.pipeline.helpers import Interrupted, Recorder, make_style, make_video, read_stack
 from tests.pipeline.plan.film import SHOTS, Film
 from tests.scenes import Scene
-from vidstyle import BatchError, MediaError, UsageError, WeightsError, stylize, stylize_batch
+from vidstyle import (
+    BatchError,
+    MediaError,
+    UsageError,
+    WeightsError,
+    conform,
+    stylize,
+    stylize_batch,
+)
 from vidstyle.limits import MAX_STYLES
 from vidstyle.networks.weights import _read_state, weights_file
 
@@ -205,3 +213,26 @@ def test_schedule_may_repeat_a_style_beyond_the_limit(film):
     keywords = {"style_schedule": schedule, "style_fade": 0.2, "iterations": 1, "end": "2f"}
     stylize(film.video, [], film.output, preset="draft", **keywords)
     assert len(read_stack(film.output)) == 2
+
+
+def test_loop_keeps_its_last_shot_although_a_cut_is_now_found_at_the_seam(tmp_path, monkeypatch):
+    film, name = Film(tmp_path), "vidstyle.pipeline.plan.fingerprint.closes_loop"
+    monkeypatch.setattr(name, lambda source, settings, shot: shot.start > 0)
+    film.run(style_weight=0, loop=True)
+    write_as_1_8(film)
+    monkeypatch.setattr(name, lambda *_: False)
+    assert not film.run(style_weight=0, loop=True).frames
+
+
+def test_conform_discards_frames_of_the_new_edit_that_nobody_has_checked(tmp_path):
+    """Such frames, without proofs, stem from `--conform` of 1.9.0."""
+    film = Film(tmp_path)
+    film.run(style_weight=0)
+    approved = {*film.workspace.glob("proofs/*")}
+    film.edit("ac")
+    with pytest.raises(Interrupted):
+        film.run(Recorder(stop_after=3), style_weight=0)
+    for proof in {*film.workspace.glob("proofs/*")} - approved:
+        proof.unlink()
+    conform(film.video, film.style, film.output, cuts=film.cuts, style_weight=0)
+    assert film.run(style_weight=0).frames == [3, 4, 5]

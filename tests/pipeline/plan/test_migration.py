@@ -187,3 +187,17 @@ def test_shot_whose_letterbox_is_now_found_differently_is_renamed_once(case, tmp
     assert not [*workspace.glob("*-2*")]  # nothing is left to convert
     monkeypatch.setattr("vidstyle.pipeline.plan.scans.__version__", "later")
     assert not run(case, tmp_path).frames
+
+
+@pytest.mark.parametrize("number", [FORMATS["1.7.0"], FORMATS["1.9.0"]])
+def test_old_cuts_outrank_those_of_a_wrong_first_job(number, tmp_path, monkeypatch):
+    unpack("kept", tmp_path, number)
+    monkeypatch.setattr("vidstyle.shots.cuts._explain_cut", lambda *_: "all is a cut")
+    run("kept", tmp_path, size=32, style_weight=0)
+    assert run("kept", tmp_path).reports == ["Reusing 2 of 2 shots (12 of 12 frames)."]
+
+
+def test_revision_of_a_kept_range_is_no_trial_after_an_upgrade(tmp_path):
+    workspace = unpack("kept", tmp_path, FORMATS["1.9.0"])
+    run("kept", tmp_path, style_weight=0)
+    assert read_frames(workspace).total() == FRAME_COUNT

@@ -56,11 +56,14 @@ class FrameReuse:
         self._cursor = FrameCursor(job.open_sources()[0].frames_ahead)
 
     def run(self, scans: list[ShotScan], progress: Progress) -> list[ConformedShot]:
-        """Saves all reusable frames. Returns the new shots, and then the old ones without heir."""
+        """Saves all reusable frames. Returns a row for each new shot, then for each lost shot."""
         old, new, shots = self._old, self._new, self._after.layout.shots
         recognizer, looks = old.create_recognizer(), self._job.list_looks()
         ancestors, rows = find_ancestors(old, new, self._owners), []
         used = np.full(len(new.cells), -1)
+        # `--conform` of 1.9.0 has saved frames for a new edit without checking them.
+        for first in {self._after.shot_of(x).first for x in self._after.list_unproven_frames()}:
+            self._discard(self._after.shot_of(first))
         with closing(self._cursor):
             for shot, scan, ancestor in zip(shots, scans, ancestors, strict=True):
                 origins = recognizer.find_frames(new.cells[shot.frames], self._owners[shot.frames])
@@ -138,7 +141,7 @@ class FrameReuse:
         return find_unchanged_frames(read_pairs()) if origins.max() >= 0 else origins >= 0
 
     def _has_all_frames(self, shot: StoredShot, origins: Indices) -> bool:
-        """Returns whether a shot is complete, with the approved strokes, as in an earlier edit."""
+        """Returns whether all of a shot is saved, and each reusable frame is the approved one."""
         files = [*map(self._after.frame_file, shot.frames)]
         pairs = zip(files, origins.tolist(), strict=True)
         return all(map(Path.exists, files)) and all(
@@ -157,8 +160,7 @@ class FrameReuse:
         missing = {shot.first + n for x in list_spans(is_open) if is_new[x].any() for n in x}
         source = make_key([before.frame_file(x).name if x >= 0 else "" for x in origins])
         if after.load_gaps(shot.first, source) is None:  # a job may have begun with other strokes
-            discard_chunks(after.workspace.chunk_directory, {shot.key})
-            after.delete_shot(shot)
+            self._discard(shot)
             after.save_gaps(shot.first, missing, source)
         for index, origin in zip(shot.frames, origins.tolist(), strict=True):
             if origin >= 0:
@@ -168,8 +170,13 @@ class FrameReuse:
                 after.save_proof(frame)
                 after.save_frame(index, frame.image)
 
+    def _discard(self, shot: StoredShot) -> None:
+        """Deletes all that a job has saved or encoded for a shot of the new edit."""
+        discard_chunks(self._after.workspace.chunk_directory, {shot.key})
+        self._after.delete_shot(shot)
+
     def _switches_in_dissolve(self, shot: StoredShot, used: Indices) -> bool:
-        """Returns whether a shot has another look than the shot before, amid new frames."""
+        """Returns whether the look changes at a shot's start, in new frames of a dissolve."""
         looks, earlier = self._job.list_looks(), self._after.shot_of(shot.first - 1)
         is_new = used[shot.first - 1 : shot.first + 1].max() < 0
         is_switch = looks[earlier.look] != looks[shot.look]

@@ -92,8 +92,8 @@ def _move_positions(text: str, moves: Moves) -> str:
 def _find_comments(lines: list[str], heading: int) -> int:
     """Returns the first line of the comments above a heading that belong to its entry.
 
-    Comments that directly follow something else, and end with a blank line, belong to that. So do
-    settings that are commented out.
+    Skips comments that follow the previous entry and end with a blank line, and settings that are
+    commented out.
     """
     first = heading
     while first and re.match(r"\s*(#(?!\s*\w+\s*=)|$)", lines[first - 1]):

@@ -94,7 +94,7 @@ def conform(
         # 1. Find the shots, without the positions, which still refer to the old edit.
         plain = job.override(shots=(), cuts=("none",) * ("none" in job.settings.cuts))
         _, new = describe(plain)
-        if (new.input_key, new.selection) == (old.input_key, old.selection):
+        if new.has_same_input(old):
             raise UsageError(
                 f"--conform: the last job was for {job.source}; pass the new edit, "
                 "or first take that job back by running the old edit's command again"

@@ -50,6 +50,11 @@ class Edit(NamedTuple):
         """The job's layout, with nothing but the shots."""
         return Layout.model_validate_json(self.shots_json)
 
+    def has_same_input(self, other: Edit | None) -> bool:
+        """Returns whether another edit shows the same range of the same files."""
+        own = self.input_key, self.selection
+        return other is not None and (other.input_key, other.selection) == own
+
     def create_recognizer(self) -> Recognizer:
         """Returns an index of this edit's frames, in which another edit's can be found."""
         return Recognizer(self.cells, [shot.frames for shot in self.layout.shots], self.cell_rows)

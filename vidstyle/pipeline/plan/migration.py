@@ -4,8 +4,8 @@ Format 2 has its cuts only in its scans, and some of its shots have other keys t
 letterbox was found differently, or 1.8.0 has hashed unrounded times, or only the start of a model.
 Such a shot is renamed by the first job that shows it.
 
-Format 1 has one fingerprint for a whole job, and no keys. That job is rebuilt from its `job.json`,
-and its files get the names of its shots. The job that is running then reuses them like any others.
+Format 1 describes a whole job, not its shots. The conversion rebuilds that job from `job.json`, and
+renames its files by shot. The job that is running then reuses them like any others.
 Checkpoints are not converted, so an unfinished shot goes on from its last frame.
 
 An interrupted conversion can be repeated.
@@ -45,8 +45,13 @@ from vidstyle.pipeline.job.preparation import PreparedJob
 from vidstyle.pipeline.plan.approval import approve_edit, read_approved_edit
 from vidstyle.pipeline.plan.fingerprint import Fingerprinter, describe_model, hash_weights
 from vidstyle.pipeline.plan.planning import lay_out
-from vidstyle.pipeline.plan.scans import describe_input, hash_frames, scan_looks, store_cuts
-from vidstyle.pipeline.workspace.checkpoints import from_arrays
+from vidstyle.pipeline.plan.scans import (
+    describe_cuts,
+    describe_input,
+    detects_cuts,
+    hash_frames,
+    scan_looks,
+)
 from vidstyle.pipeline.workspace.directory import FORMAT, Workspace, read_manifest
 from vidstyle.pipeline.workspace.disk import (
     list_names,
@@ -59,8 +64,9 @@ from vidstyle.pipeline.workspace.disk import (
 from vidstyle.pipeline.workspace.frame_store import FrameStore
 from vidstyle.pipeline.workspace.layout import FRAMES_NAME, Layout, StoredShot, make_key
 from vidstyle.pipeline.workspace.own_files import delete_own_paths, list_own_paths
+from vidstyle.pipeline.workspace.stored_cuts import add_cuts
 from vidstyle.progress import Progress
-from vidstyle.shots.scan import ShotScan
+from vidstyle.shots.cuts import split_shots
 
 logger = logging.getLogger(__name__)
 
@@ -111,7 +117,7 @@ class _Backlog(BaseModel):
     letterboxes: dict[str, str] = {}
     """A digest of a shot's frames in format 2 → the digest of the letterbox that was found then."""
     models: dict[str, str] = {}
-    """The digest by which 1.8.0 has named a model → today's digest, or "" until that is known."""
+    """1.8.0's digest of a model's start → the digest of the whole file, or "" until it is read."""
     spared: set[str] = set()
     """The keys and chunk names that were converted from format 1. Other jobs leave their files."""
 
@@ -142,7 +148,7 @@ def migrate(job: PreparedJob, workspace: Workspace, progress: Progress) -> None:
 
 
 def clean_up(workspace: Workspace, layout: Layout) -> bool:
-    """Returns `Workspace.clean_up`, which must spare the frames of format 1 for their command."""
+    """Calls `Workspace.clean_up`, but spares the frames of format 1 that await their command."""
     if (workspace.directory / _FORMAT_1_MANIFEST).exists():
         return True
     if (backlog := _Backlog.read(workspace)).spared:
@@ -165,7 +171,7 @@ def _convert_manifest(workspace: Workspace) -> None:
         return
     layout = workspace.read_layout()
     if "format" in manifest:
-        for file in [*directory.glob("scans/*.npz")]:
+        for file in [*directory.glob("scans/*-*.npz")]:
             move_file(file, directory / _FORMAT_2_SCANS / file.name)
         _create_backlog(workspace, manifest.get("layout"), layout.shots).write(workspace)
     else:
@@ -195,7 +201,7 @@ def _create_backlog(workspace: Workspace, stored: Any, shots: list[StoredShot]) 
     for values in (shot.fingerprint for shot in shots):
         backlog.letterboxes[values.get(FRAMES_NAME, "")] = values.get("letterbox", "")
         backlog.models[values.get("--model", "")] = ""
-    with suppress(*_MANIFEST_ERRORS):  # 1.9.0 has listed the digests and names of its predecessors
+    with suppress(*_MANIFEST_ERRORS):  # 1.9.0 has recorded what it took over from 1.7.0 and 1.8.0
         listed = _Backlog(models=stored["aliases"], spared=stored["converted"])
         backlog.letterboxes |= listed.models
         backlog.models, backlog.spared = listed.models, listed.spared
@@ -213,40 +219,43 @@ def _list_keys(workspace: Workspace) -> set[str]:
 def _convert_cuts(job: PreparedJob, workspace: Workspace) -> None:
     """Stores the cuts of the scans of a job's input, and deletes those scans.
 
-    Only the key of a scan tells its input and its named cuts, so the likely keys are tried.
+    A scan names its input and settings only in a digest, so the likely earlier commands are tried.
     """
     names, cuts = set(list_names(workspace.directory / _FORMAT_2_SCANS)), job.settings.cuts
-    if not names or "none" in cuts or (source := job.open_sources()[0]).info.frames == 1:
-        return
+    source, _ = job.open_sources()
     # The user may have added cuts at the end, or one anywhere, and may have chosen a range.
     earlier = [cuts[:n] + rest for n in range(len(cuts))[::-1] for rest in ((), cuts[n + 1 :])]
     ranges: list[dict[str, None]] = [{}, {"start": None, "end": None}]
-    for kept, selection in product([cuts, *earlier], ranges):
+    for kept, selection in [*product([cuts, *earlier], ranges)][::-1]:  # the last match counts
         old_job = job.override(cuts=kept, **selection)
         description = describe_input(job, source, old_job.settings)
-        for version, method in product(_SCAN_VERSIONS, product([True, False], repeat=3)):
+        for version, method in product(_SCAN_VERSIONS[::-1], product([True, False], repeat=3)):
             key = make_key([*description, method, *version])
             if f"{key}-{0:07}.npz" in names:
-                _convert_scans(old_job, workspace, key)
+                _convert_scans(old_job, workspace, f"{_FORMAT_2_SCANS}/{key}-")
 
 
-def _convert_scans(job: PreparedJob, workspace: Workspace, key: str) -> None:
-    """Stores the cuts of a job's complete scans of format 2, and deletes the scans."""
-    source, directory, starts = job.open_source(), workspace.directory / _FORMAT_2_SCANS, [0]
-    with suppress(*_MANIFEST_ERRORS, IndexError):
-        while arrays := read_arrays(directory / f"{key}-{starts[-1]:07}.npz", "ignoring it"):
-            scan = ShotScan(*from_arrays(list[Any], arrays)[0])
-            starts.append(starts[-1] + max(len(scan.illumination_gain), 1))
-    if starts.pop() == source.info.frames:
-        store_cuts(job, source, workspace.directory, starts)
-    for file in directory.glob(f"{key}-*.npz"):
+def _convert_scans(job: PreparedJob, workspace: Workspace, prefix: str) -> None:
+    """Stores the cuts of a job's old scans, whose paths start with `prefix`, and deletes those."""
+    (source, _), root, starts = job.open_sources(), workspace.directory, [0]
+    with suppress(*_MANIFEST_ERRORS):
+        while arrays := read_arrays(root / f"{prefix}{starts[-1]:07}.npz", "ignoring it"):
+            starts.append(starts[-1] + max(len(arrays["0"]), 1))  # `ShotScan.illumination_gain`
+    if detects_cuts(job, source) and 0 < (stop := starts.pop()) <= source.info.frames:
+        if stop < source.info.frames:  # 1.7.0 has scanned each shot only when it got there
+            starts += [shot.first for shot in split_shots(source.frames(stop))]
+        add_cuts(root, describe_cuts(job, source, starts), has_priority=True)
+    for file in root.glob(f"{prefix}{7 * '[0-9]'}.npz"):
         delete_file(file)
 
 
 def _convert_keys(
     job: PreparedJob, workspace: Workspace, backlog: _Backlog, progress: Progress
 ) -> None:
-    """Gives the job's shots of format 2 today's keys, and removes them from the backlog."""
+    """Gives the job's shots of format 2 today's keys, and removes them from the backlog.
+
+    A workspace that 1.8.0 has begun needs the input decoded again, to hash its unrounded times.
+    """
 
     def describe_old_model(model: str) -> str:
         start, whole = hash_weights(model)[:16], describe_model(model)
@@ -258,16 +267,22 @@ def _convert_keys(
     scanned, old_scans = scan_looks(job, source, workspace.directory, progress), []
     with closing(source.digested_frames()) as frames:
         for shot, look in scanned:
-            progress.stage(f"converting frame {source.numbers[shot.scan.first]}")
-            digests = [digest for _, digest in islice(frames, len(shot.scan.frames))]
-            times = [source.times[i] - source.times[shot.scan.first] for i in shot.scan.frames]
-            unrounded = hash_frames(source, digests, times)
-            key = unrounded if unrounded in backlog.letterboxes else shot.frames_key
+            key, indices = shot.frames_key, shot.scan.frames
+            if backlog.models:
+                progress.stage(f"converting frame {source.numbers[indices.start]}")
+                digests = [digest for _, digest in islice(frames, len(indices))]
+                times = [source.times[index] - source.times[indices.start] for index in indices]
+                unrounded = hash_frames(source, digests, times)
+                key = unrounded if unrounded in backlog.letterboxes else key
             letterbox = backlog.letterboxes.get(key, shot.letterbox_key)
             old_scans.append((shot._replace(frames_key=key, letterbox_key=letterbox), look))
     old = Layout(shots=Fingerprinter(job, source, describe_old_model).describe_shots(old_scans))
     new = Layout(shots=Fingerprinter(job, source).describe_shots(scanned))
     job.stamps.check_all()
+    # Earlier releases have found fewer cuts between the two ends of a loop.
+    looped = make_key(old.shots[-1].fingerprint | {"--loop": old.shots[0].key})
+    if job.settings.loop and looped in backlog.keys:
+        old.shots[-1].key = looped
     renamed: dict[str, str] = {}
     unclaimed = backlog.keys - new.list_keys()
     for before, after in zip(old.shots, new.shots, strict=True):
@@ -315,7 +330,9 @@ def _convert_format_1(
     layout = None
     with suppress(*_MANIFEST_ERRORS):
         old_job = _rebuild_job(job, saved, directory)
-        layout = lay_out(old_job, workspace, progress)[1] if old_job else None
+        if old_job:
+            _convert_scans(old_job, workspace, "scans/")
+            _, layout, _ = lay_out(old_job, workspace, progress)
     if layout is None or old_job is None:
         logger.warning(
             "%s: the frames of vidstyle 1.7.0 belong to another input, style, mask or painting, "

@@ -56,6 +56,7 @@ def plan_job(job: PreparedJob, workspace: Workspace, keep_frames: bool, progress
     if (job.settings.start or job.settings.end) and workspace.list_work():
         has_other_frames = layout.list_frame_digests() != earlier.list_frame_digests()
         is_revision = layout.scan_keys[0] in earlier.scan_keys  # of the same input and range
+        is_revision |= edit.has_same_input(read_approved_edit(workspace))  # after an upgrade too
         layout.is_trial = earlier.is_trial or has_other_frames or (keep_frames and not is_revision)
     directory, is_single = workspace.chunk_directory, output_kind(job.output) == "image"
     layout.chunks = divide_into_chunks(layout, directory, is_single)

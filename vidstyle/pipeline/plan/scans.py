@@ -99,12 +99,15 @@ def hash_frames(source: Source, digests: Iterable[bytes], times: Iterable[Fracti
     return hashlib.sha256(data).hexdigest()[:16]
 
 
-def store_cuts(job: PreparedJob, source: Source, directory: Path, starts: list[int]) -> None:
-    """Records in a workspace the index of the first frame of each of a job's shots."""
-    named = cut_numbers(source.input_times, job.settings)
-    numbers = np.array(source.numbers)
-    record = StoredCuts(make_input_key(job, source), numbers, named, numbers[starts].tolist())
-    add_cuts(directory, record)
+def detects_cuts(job: PreparedJob, source: Source) -> bool:
+    """Returns whether a job searches its input for cuts, which its workspace then stores."""
+    return "none" not in job.settings.cuts and source.info.frames > 1
+
+
+def describe_cuts(job: PreparedJob, source: Source, starts: list[int]) -> StoredCuts:
+    """Returns the record of a job's cuts, given the index of each shot's first frame."""
+    named, numbers = cut_numbers(source.input_times, job.settings), np.array(source.numbers)
+    return StoredCuts(make_input_key(job, source), numbers, named, numbers[starts].tolist())
 
 
 def _find_stored_starts(job: PreparedJob, source: Source, directory: Path) -> list[int]:
@@ -124,7 +127,7 @@ def scan_shots(
 ) -> Iterator[ScannedShot]:
     """Lazily yields each shot: read from the workspace `directory`, or scanned and saved there."""
     info = source.info
-    cuts_directory = directory if "none" not in job.settings.cuts and info.frames > 1 else None
+    cuts_directory = directory if detects_cuts(job, source) else None
     starts = _find_stored_starts(job, source, cuts_directory) if cuts_directory else []
     digests: dict[int, bytes] = {}
     # The input's times are all snapped or all as stored, so each shot's are snapped for its key.
@@ -171,7 +174,7 @@ def scan_shots(
         yield scanned
         found.append(scanned.scan.frames.stop)
     if cuts_directory and not starts:
-        store_cuts(job, source, cuts_directory, found[:-1])
+        add_cuts(cuts_directory, describe_cuts(job, source, found[:-1]))
 
 
 def closes_loop(source: Source, settings: Settings, shot: range) -> bool:

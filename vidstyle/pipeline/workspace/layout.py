@@ -65,7 +65,7 @@ class Layout(BaseModel):
     encoding: dict[str, str] = {}
     """The settings of encoding that all chunks share, by name."""
     command: str = ""
-    """Digest of the settings of the job that may delete all saved frames once they are encoded."""
+    """Digest of the command that has saved the frames. Only it may delete them after encoding."""
     protected: set[int] = set()
     """Indices of the frames and checkpoints that another job has saved, and may still need."""
     versions: dict[str, str] = {}

@@ -1,7 +1,7 @@
 """A proof is a small JPEG of the input frame from which a stylized frame was made.
 
-`--conform` reuses a stylized frame only for an input frame that equals its proof. The proof then
-goes with the stylized frame. A proof from each new export would let small changes add up.
+`--conform` reuses a stylized frame only for an input frame that equals its proof. A reused frame
+keeps its first proof. Renewing the proof at each export would let small changes add up.
 """
 
 from contextlib import suppress

@@ -11,7 +11,7 @@ from vidstyle.pipeline.workspace.checkpoints import from_arrays, to_arrays
 from vidstyle.pipeline.workspace.disk import read_arrays, write_arrays
 
 _CUTS_NAME = "cuts.npz"
-"""Name of the file with all records, oldest first."""
+"""Name of the file with all records, in the order of their priority."""
 
 
 class StoredCuts(NamedTuple):
@@ -30,9 +30,9 @@ class StoredCuts(NamedTuple):
 def find_cuts(
     directory: Path, input_key: str, numbers: Sequence[int], named: Sequence[int]
 ) -> list[int]:
-    """Returns `StoredCuts.starts` of the first search that covers some frames, or no starts.
+    """Returns the shot starts of the first search of an input that covered all `numbers`, or [].
 
-    A search does not count if one of its named cuts has been taken back.
+    A search does not count if it had a named cut that `named` lacks.
     """
     for record in _read_records(directory):
         is_alike = record.input_key == input_key and {*record.named} <= {*named}
@@ -41,9 +41,11 @@ def find_cuts(
     return []
 
 
-def add_cuts(directory: Path, record: StoredCuts) -> None:
-    """Appends the result of a search for cuts to the records of a locked workspace."""
-    write_arrays(directory / _CUTS_NAME, to_arrays((*_read_records(directory), record)))
+def add_cuts(directory: Path, record: StoredCuts, has_priority: bool = False) -> None:
+    """Saves a record in a locked workspace: after the others, or with priority before them."""
+    others = _read_records(directory)
+    records = (record, *others) if has_priority else (*others, record)
+    write_arrays(directory / _CUTS_NAME, to_arrays(records))
 
 
 def _read_records(directory: Path) -> list[StoredCuts]:
