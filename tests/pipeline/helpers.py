@@ -41,6 +41,18 @@ FAST_KEYWORDS = {
     "keyframe_iterations": 1,
 }
 """Shallow layers, and one optimiser step per frame."""
+CHEAP_KEYWORDS = FAST_KEYWORDS | {
+    "color_transfer": False,
+    "saliency": False,
+    "coarse_to_fine": False,
+    "network_width": "full",
+    "frame_iterations": 0,
+}
+"""A third of the cost of `FAST_KEYWORDS`: no DINOv2, no pruning, and steps only on keyframes.
+
+The strokes still depend on the style, the seed and the earlier frames. A test that needs no strokes
+at all is faster still with a style weight of 0.
+"""
 
 
 def write_png(path: Path, image: npt.NDArray[np.uint8]) -> Path:
@@ -79,6 +91,11 @@ def make_style(path: Path, seed: int = 3) -> Path:
 def fast_keywords(**keywords: Any) -> dict[str, Any]:
     """Returns `FAST_KEYWORDS` with further settings."""
     return FAST_KEYWORDS | keywords
+
+
+def cheap_keywords(**keywords: Any) -> dict[str, Any]:
+    """Returns `CHEAP_KEYWORDS` with further settings."""
+    return CHEAP_KEYWORDS | keywords
 
 
 def fast_settings(**keywords: Any) -> Settings:
@@ -147,6 +164,13 @@ def make_store(directory: Path, count: int = 4 * CHUNK_FRAMES) -> FrameStore:
     return FrameStore(directory, layout)
 
 
+def shorten_chunks(patch: pytest.MonkeyPatch, frames: int) -> None:
+    """Gives chunks a length of `frames`, and the encoder a backlog of two frames."""
+    for module in "chunks.records", "chunks.store", "segments":
+        patch.setattr(f"vidstyle.pipeline.{module}.CHUNK_FRAMES", frames)
+    patch.setattr("vidstyle.pipeline.chunks.encoder.MAX_BACKLOG_FRAMES", 2)
+
+
 def stylize_still(engine: Engine, image: ImageArray, **options: Any) -> ImageArray:
     """Stylizes one image, without resizing or compositing it."""
     return next(engine.stylize_shot([Frame(0, Fraction(0), image, is_still=True)], **options)).image
@@ -195,6 +219,14 @@ class Recorder(Progress):
 
     def close(self) -> None:
         self.is_closed = True
+
+
+class JoinInterrupter(Recorder):
+    """Interrupts a job once all its chunks are encoded."""
+
+    def stage(self, name: str, done: int = 0, total: int = 0) -> None:
+        if name == "joining the chunks":
+            raise Interrupted
 
 
 def make_symlink(link: Path, target: Path | str) -> None:

@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from tests.pipeline.helpers import FAST_KEYWORDS, read_stack, write_png
+from tests.pipeline.helpers import CHEAP_KEYWORDS, FAST_KEYWORDS, read_stack, write_png
 from tests.scenes import procedural_image
 from vidstyle import Stylizer, stylize
 
@@ -34,6 +34,7 @@ JOBS = {
     "two paintings and two masks": ([], PAINTINGS, [LEFT, ~LEFT], {}),
 }
 """Name → the styles, the paintings, the masks and further keywords."""
+WITH_DEFAULT_METHOD = "reconstruction", "style", "transparent painting"
 
 
 @pytest.mark.slow
@@ -47,7 +48,8 @@ def test_both_interfaces_give_the_same_frames(name, tmp_path):
         return [*files]
 
     styles, paintings, masks, keywords = JOBS[name]
-    keywords = FAST_KEYWORDS | {"cuts": ["2f"]} | keywords
+    method = FAST_KEYWORDS if name in WITH_DEFAULT_METHOD else CHEAP_KEYWORDS
+    keywords = method | {"cuts": ["2f"]} | keywords
     save("frames", enumerate([*FRAMES, FRAMES[-1]]))
     files = {
         "keyframes": save("paintings", paintings.items()),
@@ -71,7 +73,7 @@ def test_both_interfaces_take_the_input_as_the_style_of_a_texture(tmp_path):
 
 def test_caller_may_change_the_paintings_after_the_call():
     paintings = {0: PAINTINGS[0].copy()}
-    results = Stylizer([], **FAST_KEYWORDS).video(FRAMES[:1], keyframes=paintings)
+    results = Stylizer([], **CHEAP_KEYWORDS).video(FRAMES[:1], keyframes=paintings)
     paintings.pop(0)[:] = 0
     np.testing.assert_array_equal(next(results), PAINTINGS[0])
 
@@ -82,6 +84,6 @@ def test_endless_source_does_not_wait_for_a_transparent_painting(styles):
         yield from [FRAMES[0]] * 200
         pytest.fail("too many frames were read")
 
-    stylizer = Stylizer(styles, **FAST_KEYWORDS, follow_light=False)
+    stylizer = Stylizer(styles, **CHEAP_KEYWORDS, follow_light=False)
     with closing(stylizer.video(film(), keyframes={10**6: LAYER[3]})) as results:
         next(results)

@@ -15,10 +15,12 @@ import pytest
 
 from tests.clips import Extras, make_clip, read_packets, read_times
 from tests.pipeline.helpers import (
+    CHEAP_KEYWORDS,
     FAST_KEYWORDS,
     FRAMES,
     Interrupted,
     Recorder,
+    cheap_keywords,
     fast_keywords,
     make_style,
     make_take,
@@ -48,7 +50,7 @@ def expected(video: Path, style: Path, tmp_path_factory: pytest.TempPathFactory)
     """The output frames of an uninterrupted job."""
     output = tmp_path_factory.mktemp("uninterrupted") / "out"
     progress = Recorder()
-    stylize(video, style, output, progress=progress, **FAST_KEYWORDS)
+    stylize(video, style, output, progress=progress, **CHEAP_KEYWORDS)
     assert progress.started == [(2 * FRAMES, 0)]
     assert progress.frames == list(range(2 * FRAMES))
     assert list(output.parent.iterdir()) == [output]
@@ -100,7 +102,7 @@ def test_killed_job_resumes_from_checkpoint_with_identical_frames(
 
 def test_checkpoint_of_another_layout_is_passed_over(style: Path, tmp_path: Path) -> None:
     take, output = make_take(tmp_path / "take.mkv", 9), tmp_path / "out"
-    settings, save = fast_keywords(keyframe_interval=4), FrameStore.save_frame
+    settings, save = cheap_keywords(keyframe_interval=4), FrameStore.save_frame
 
     def save_six(store, index, image):  # `stop_after` would leave open how many more are saved
         if index >= 6:
@@ -124,13 +126,13 @@ def test_job_with_another_end_or_style_scale_loses_nothing(
     output = tmp_path / "out"
     stopped = Recorder(stop_after=4)
     with pytest.raises(Interrupted):
-        stylize(video, style, output, progress=stopped, **FAST_KEYWORDS)
+        stylize(video, style, output, progress=stopped, **CHEAP_KEYWORDS)
     assert stopped.is_closed  # otherwise a notebook keeps a stale progress bar
     for typo in {"style_scale": 2.0}, {"end": "2f"}, {"end": "5f"}:
         with pytest.raises(Interrupted):
-            stylize(video, style, output, progress=Recorder(stop_after=1), **fast_keywords(**typo))
+            stylize(video, style, output, progress=Recorder(stop_after=1), **cheap_keywords(**typo))
     progress = Recorder()
-    stylize(video, style, output, progress=progress, **fast_keywords(device="cpu"))
+    stylize(video, style, output, progress=progress, **cheap_keywords(device="cpu"))
     assert read_files(output) == expected
     assert progress.frames == [4, 5]
 
@@ -143,13 +145,13 @@ def test_resuming_gives_identical_frames(
     if feature == "schedule":
         other = make_style(tmp_path / "other.png", seed=8)
         schedule = f"0s: {style}, 0.04s: {other}"
-        settings = fast_keywords(style_schedule=schedule, style_fade=0.1)
+        settings = cheap_keywords(style_schedule=schedule, style_fade=0.1)
         styles = []
     else:
         mask = np.zeros((32, 48), np.uint8)
         mask[8:24, 12:36] = 255
         masks = [str(write_png(tmp_path / "mask.png", mask))]
-        settings = fast_keywords(mask=masks, mask_track=True, loop=True, end=f"{FRAMES}f")
+        settings = cheap_keywords(mask=masks, mask_track=True, loop=True, end=f"{FRAMES}f")
         styles = [style]
     stylize(video, styles, tmp_path / "uninterrupted", **settings)
     with pytest.raises(Interrupted):
@@ -195,7 +197,7 @@ def test_another_output_encodes_kept_frames_only_after_they_are_renamed(
 ) -> None:
     def is_optimised(name: str, **options: Any) -> bool:
         progress = Recorder()
-        stylize(video, style, tmp_path / name, progress=progress, **FAST_KEYWORDS | options)
+        stylize(video, style, tmp_path / name, progress=progress, **CHEAP_KEYWORDS | options)
         return bool(progress.steps)
 
     assert is_optimised("a.mp4", end="2f", keep_workspace=True)
@@ -210,10 +212,9 @@ def test_only_masked_region_is_stylized(video: Path, style: Path, tmp_path: Path
     mask = np.zeros((32, 48), np.uint8)
     mask[:, 24:] = 255
     masks = [str(write_png(tmp_path / "mask.png", mask))]
-    seams = {}
+    seams, settings = {}, fast_keywords(mask=masks, keep_workspace=True, overwrite=True)
     for blend in ("alpha", "poisson"):
-        output = tmp_path / blend
-        stylize(video, style, output, **fast_keywords(mask=masks, mask_blend=blend))
+        output = stylize(video, style, tmp_path / "out", mask_blend=blend, **settings)
         change = np.abs(read_stack(output) - read_stack(video))
         assert change[:, :, :24].max() == 0
         assert change[:, :, 24:].mean() > 2
@@ -229,7 +230,7 @@ def test_shots_and_stage_times_are_logged(
     mask[8:24, 12:36] = 255
     masks = [str(write_png(tmp_path / "mask.png", mask))]
     with caplog.at_level(logging.INFO, "vidstyle"):
-        stylize(video, style, tmp_path / "out", **fast_keywords(mask=masks, mask_track=True))
+        stylize(video, style, tmp_path / "out", **cheap_keywords(mask=masks, mask_track=True))
     assert "video.mkv: shot 1 starts at frame 0" in caplog.messages
     assert f"video.mkv: shot 2 starts at frame {FRAMES}, since " in caplog.text
     stages = {message.partition(":")[0].removeprefix("time for ") for message in caplog.messages}
@@ -238,7 +239,7 @@ def test_shots_and_stage_times_are_logged(
 
 def test_timestamps_and_audio_are_preserved(style: Path, tmp_path: Path) -> None:
     clip = make_clip(tmp_path / "clip.mp4", 4, pts=[0, 1, 3, 4], audio="aac")
-    stylize(clip, style, tmp_path / "out.mp4", **FAST_KEYWORDS)
+    stylize(clip, style, tmp_path / "out.mp4", **CHEAP_KEYWORDS)
     assert read_times(tmp_path / "out.mp4") == read_times(clip)
     assert read_packets(tmp_path / "out.mp4", "audio") == read_packets(clip, "audio")
 
@@ -246,7 +247,7 @@ def test_timestamps_and_audio_are_preserved(style: Path, tmp_path: Path) -> None
 def test_loop_lasts_as_long_as_its_frames(style: Path, tmp_path: Path) -> None:
     timing = {"rate": 10, "pts": [5, 6, 7], "audio": "aac", "extras": Extras(audio_seconds=2)}
     clip = make_clip(tmp_path / "clip.mov", 3, **timing)
-    output = stylize(clip, style, tmp_path / "out.mp4", loop=True, **FAST_KEYWORDS)
+    output = stylize(clip, style, tmp_path / "out.mp4", loop=True, **CHEAP_KEYWORDS)
     assert read_times(output)[0] == 0
     with av.open(output) as container:
         assert container.duration / av.time_base == pytest.approx(0.3, abs=0.05)

@@ -8,9 +8,10 @@ import pytest
 
 from tests.clips import make_clip, moving
 from tests.pipeline.helpers import (
+    CHEAP_KEYWORDS,
+    FAST_KEYWORDS,
     Interrupted,
     Recorder,
-    fast_keywords,
     fast_settings,
     make_style,
     make_take,
@@ -38,13 +39,13 @@ LENGTH = 48
 SEAM = 24
 
 
-def make_keywords(**keywords):
+def make_keywords(settings=CHEAP_KEYWORDS, **keywords):
     """Starts from noise, so that frames which are stylized separately differ visibly."""
-    return fast_keywords(keyframe_interval=8, init="noise", **keywords)
+    return settings | {"keyframe_interval": 8, "init": "noise"} | keywords
 
 
-def make_settings(**keywords):
-    return fast_settings(**make_keywords(**keywords))
+def make_settings(settings=CHEAP_KEYWORDS, **keywords):
+    return Settings.load(**make_keywords(settings, **keywords))
 
 
 @pytest.fixture(scope="module")
@@ -115,7 +116,7 @@ def test_segments_are_equal_and_not_too_short(length, temporal, starts):
 @pytest.mark.slow
 def test_shot_is_split_without_a_jump_when_all_pixels_are_optimized(style, tmp_path):
     take = make_take(tmp_path / "take.mkv", 72)
-    settings = fast_settings(keyframe_interval=1, init="noise")
+    settings = make_settings(keyframe_interval=1)
     job = Job.create(take, style, tmp_path / "out", settings)
     segments = plan(job, workers=2)
     assert [segment.frames for segment in segments] == [range(36, 72), range(36)]
@@ -140,7 +141,6 @@ def test_change_at_seam_is_no_larger_than_elsewhere(
     assert changes(read_stack(job.output))[SEAM - 1] > 1.5 * elsewhere
 
 
-@pytest.mark.slow
 def extents(segments):
     return [(segment.scan.frames, segment.frames) for segment in segments]
 
@@ -196,19 +196,23 @@ def test_shot_with_painting_is_not_split(region, take, style, tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("ends_with_cut", [False, True])
-def test_loop_closes_only_last_shot_and_not_across_cut(ends_with_cut, style, tmp_path):
+@pytest.mark.parametrize(
+    ("ends_with_cut", "method"), [(False, FAST_KEYWORDS), (True, CHEAP_KEYWORDS)]
+)
+def test_loop_closes_only_last_shot_and_not_across_cut(ends_with_cut, method, style, tmp_path):
     scene = Scene(size=(32, 48))
     images = [scene.frame(t / 4) for t in (4, 5, 6, 7)] + [moving(t, 48, 32) for t in range(4)]
     if not ends_with_cut:
         images += [scene.frame(t / 4) for t in range(4)]
     video = make_clip(tmp_path / "video.mkv", images, codec="ffv1", pix_fmt="bgr0")
-    plain = read_stack(stylize(video, style, tmp_path / "plain", **make_keywords()))
-    looped = read_stack(stylize(video, style, tmp_path / "looped", **make_keywords(loop=True)))
+    plain = read_stack(stylize(video, style, tmp_path / "plain", **make_keywords(method)))
+    looped = read_stack(
+        stylize(video, style, tmp_path / "looped", **make_keywords(method, loop=True))
+    )
     np.testing.assert_array_equal(looped[:8], plain[:8])
     if not ends_with_cut:
         assert changes(looped[[-1, 0]]) < changes(plain[[-1, 0]])
-        job = Job.create(video, style, tmp_path / "reversed", make_settings(loop=True))
+        job = Job.create(video, style, tmp_path / "reversed", make_settings(method, loop=True))
         run_segments(job, plan(job, workers=1)[::-1])  # the first frame must be computed
         run(job)
         np.testing.assert_array_equal(read_stack(job.output), looped)

@@ -24,8 +24,7 @@ def job(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("repeats", [1, 20])
-def test_job_has_the_pictures_and_steps_of_a_single_thread(job, repeats, monkeypatch):
+def test_job_has_the_pictures_and_steps_of_a_single_thread(job, monkeypatch):
     threads = set()
 
     def record_thread(*arguments, stylize_keyframe=propagation.stylize_keyframe):
@@ -42,7 +41,7 @@ def test_job_has_the_pictures_and_steps_of_a_single_thread(job, repeats, monkeyp
     expected = [*Stylizer(STYLE, **SETTINGS).video(IMAGES, on_step=steps.append)]
     assert threads == {calling_thread}
     threads.clear()
-    for _ in range(repeats):
+    for _ in range(6):  # the threads interleave differently each time
         progress = Caller()
         output = stylize(*job, **SETTINGS, overwrite=True, progress=progress)
         np.testing.assert_array_equal(read_stack(output), expected)

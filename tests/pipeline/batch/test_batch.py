@@ -16,7 +16,7 @@ from PIL import Image
 from tests.clips import make_clip, moving
 from tests.helpers import random_blocks
 from tests.pipeline.helpers import (
-    FAST_KEYWORDS,
+    CHEAP_KEYWORDS,
     fast_keywords,
     make_style,
     make_symlink,
@@ -48,12 +48,12 @@ def test_batch_stylizes_each_valid_input_once(
     (inputs / "broken.mp4").write_bytes(b"not a video")
     (inputs / "notes.txt").write_text("not an input")
     with pytest.raises(BatchError, match="1 of 5 failed"):
-        stylize_batch(inputs, style, tmp_path / "out", **FAST_KEYWORDS)
+        stylize_batch(inputs, style, tmp_path / "out", **CHEAP_KEYWORDS)
     assert "broken.mp4" in caplog.text
     expected = ["frames", "phone.MOV.mp4", "photo.jp2.png", "sticker.apng"]
     assert sorted(path.name for path in (tmp_path / "out").iterdir()) == expected
     (inputs / "broken.mp4").unlink()
-    assert stylize_batch(inputs, style, tmp_path / "out", **FAST_KEYWORDS) == []
+    assert stylize_batch(inputs, style, tmp_path / "out", **CHEAP_KEYWORDS) == []
 
 
 def test_directory_without_inputs_is_rejected(tmp_path: Path) -> None:

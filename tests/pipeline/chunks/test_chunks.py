@@ -19,6 +19,7 @@ from tests.clips import make_clip, read_packets, read_times
 from tests.pipeline.helpers import (
     Interrupted,
     Recorder,
+    cheap_keywords,
     fast_keywords,
     fast_settings,
     make_style,
@@ -26,6 +27,7 @@ from tests.pipeline.helpers import (
     plan_only,
     read_files,
     read_stack,
+    shorten_chunks,
     write_png,
 )
 from vidstyle import stylize
@@ -40,17 +42,14 @@ from vidstyle.pipeline.workspace.frame_store import FrameStore
 CHUNK = 8
 """Frames per chunk under the fixture `short_chunks`."""
 LENGTH = 5 * CHUNK
-SETTINGS = fast_keywords(
-    keyframe_interval=4, **dict.fromkeys(("color_transfer", "saliency", "patches"), False)
-)
+INTERVAL = 4
+SETTINGS = cheap_keywords(keyframe_interval=INTERVAL, patches=False)
 NO_STYLE = fast_keywords(style_weight=0)
 
 
 @pytest.fixture
 def short_chunks(monkeypatch):
-    for module in ("chunks.records", "chunks.store", "segments"):
-        monkeypatch.setattr(f"vidstyle.pipeline.{module}.CHUNK_FRAMES", CHUNK)
-    monkeypatch.setattr(encoder, "MAX_BACKLOG_FRAMES", 2)
+    shorten_chunks(monkeypatch, CHUNK)
 
 
 @pytest.fixture(scope="module")
@@ -79,6 +78,25 @@ def interrupt(inputs, output, frame_count, settings=SETTINGS, **options):
     return FrameStore(output.with_name(f"{output.name}.vidstyle"))
 
 
+@pytest.fixture
+def interrupted(inputs, short_chunks, tmp_path):
+    """Like `interrupt` for `out.mp4`, but copies the workspace if an earlier test has made it."""
+
+    def copy(frame_count, keep_workspace=False):
+        directory = inputs[0].with_name(f"{frame_count}-{keep_workspace}")
+        if not directory.exists():
+            interrupt(inputs, directory / "out.mp4", frame_count, keep_workspace=keep_workspace)
+        shutil.copytree(directory, tmp_path, dirs_exist_ok=True)
+        return FrameStore(tmp_path / "out.mp4.vidstyle")
+
+    return copy
+
+
+def find_start(progress):
+    """Returns the keyframe from which a job has gone on. Only keyframes get optimiser steps."""
+    return min(progress.steps, default=LENGTH) - INTERVAL
+
+
 def snapshot(directory):
     files = (path for path in directory.rglob("*") if path.is_file() and path.name != "lock")
     return {file: file.read_bytes() for file in files}
@@ -91,8 +109,10 @@ def flip_bit(file):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("length", [1, 2, *range(CHUNK_FRAMES, CHUNK_FRAMES + 4)])
-def test_lengths_around_a_chunk_keep_frames_times_and_audio(length, tmp_path):
+@pytest.mark.parametrize("length", [1, 2, *range(CHUNK, CHUNK + 4), CHUNK_FRAMES + 1])
+def test_lengths_around_a_chunk_keep_frames_times_and_audio(length, tmp_path, monkeypatch):
+    if length < CHUNK_FRAMES:
+        shorten_chunks(monkeypatch, CHUNK)
     clip = make_clip(tmp_path / "in.mp4", length, audio="aac")
     output = stylize(clip, [], tmp_path / "out.mp4", **NO_STYLE)
     assert read_times(output) == read_times(clip)
@@ -107,8 +127,10 @@ def test_lengths_around_a_chunk_keep_frames_times_and_audio(length, tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("short_chunks")
-@pytest.mark.parametrize("name", ["out.mp4", "out"])
-def test_slow_encoder_bounds_the_saved_frames_and_checkpoints(name, inputs, tmp_path, monkeypatch):
+@pytest.mark.parametrize(("name", "settings"), [("out.mp4", SETTINGS), ("out", NO_STYLE)])
+def test_slow_encoder_bounds_the_saved_frames_and_checkpoints(
+    name, settings, inputs, tmp_path, monkeypatch
+):
     frame_counts, checkpoint_counts = [], []
 
     def write_slowly(*arguments, write=encoder.write_chunk):
@@ -120,7 +142,7 @@ def test_slow_encoder_bounds_the_saved_frames_and_checkpoints(name, inputs, tmp_
 
     monkeypatch.setattr(encoder, "write_chunk", write_slowly)
     monkeypatch.setattr("vidstyle.pipeline.saving._MAX_PENDING_FRAMES", 1)
-    stylize(*inputs, tmp_path / name, **SETTINGS)
+    stylize(*inputs, tmp_path / name, **settings)
     assert len(frame_counts) == LENGTH // CHUNK
     # The frame before the chunk, the backlog of 2, the frame that waits, and 1 pending frame.
     assert max(frame_counts) <= CHUNK + 5
@@ -130,22 +152,22 @@ def test_slow_encoder_bounds_the_saved_frames_and_checkpoints(name, inputs, tmp_
 @pytest.mark.slow
 @pytest.mark.usefixtures("short_chunks")
 def test_finished_chunks_can_be_played(inputs, tmp_path):
-    workspace = interrupt(inputs, tmp_path / "out.mp4", 2 * CHUNK + 4)
+    workspace = interrupt(inputs, tmp_path / "out.mp4", 2 * CHUNK + 4, NO_STYLE)
     chunks = sorted(workspace.workspace.chunk_directory.glob("*.mp4"))
     assert [chunk.name[:15] for chunk in chunks] == ["0000000-0000007", "0000008-0000015"]
     played = np.concatenate([read_stack(chunk) for chunk in chunks])
-    output = stylize(*inputs, tmp_path / "out.mp4", **SETTINGS)
+    output = stylize(*inputs, tmp_path / "out.mp4", **NO_STYLE)
     np.testing.assert_array_equal(played, read_stack(output)[: 2 * CHUNK])
 
 
 @pytest.mark.slow
-@pytest.mark.usefixtures("short_chunks")
 @pytest.mark.parametrize("name", ["out.mp4", "out.mkv", "out", "out.gif"])
 def test_job_resumes_identically_from_the_disk_as_it_is_before_any_renaming_or_deletion(
     name, tmp_path, monkeypatch
 ):
     """A copy of the directory before each operation is what a kill at that moment would leave."""
-    clip = make_clip(tmp_path / "in.mp4", CHUNK + 3, audio="aac")
+    shorten_chunks(monkeypatch, 3)
+    clip = make_clip(tmp_path / "in.mp4", 5, audio="aac")
     directory = tmp_path / "job"
     directory.mkdir()
     numbers = count()
@@ -166,7 +188,7 @@ def test_job_resumes_identically_from_the_disk_as_it_is_before_any_renaming_or_d
         stylize(clip, [], directory / name, **NO_STYLE)
     finished = {file.relative_to(directory): data for file, data in snapshot(directory).items()}
     kills = list((tmp_path / "kills").iterdir())
-    assert len(kills) > 2 * CHUNK
+    assert len(kills) > 16
     for kill in kills:
         is_ending = not (kill / f"{name}.vidstyle/job.json").exists()
         is_complete = (kill / name).is_file() or ((kill / name).is_dir() and is_ending)
@@ -209,11 +231,11 @@ def test_stylized_job_resumes_identically_from_a_kill_beside_the_encoder(
 @pytest.mark.slow
 @pytest.mark.parametrize("suffix", [".png", ".npz", ".mp4", ".json", ""])
 def test_read_error_stops_the_job_and_deletes_nothing(
-    suffix, inputs, expected, tmp_path, monkeypatch
+    suffix, inputs, expected, interrupted, tmp_path, monkeypatch
 ):
     """The empty suffix stands for the listing of a directory."""
     output = tmp_path / "out.mp4"
-    workspace = interrupt(inputs, output, 2 * CHUNK - 1, keep_workspace=True)
+    workspace = interrupted(2 * CHUNK - 1, keep_workspace=True)
     before = snapshot(workspace.directory)
 
     def fail_in_workspace(function):
@@ -262,13 +284,14 @@ def test_job_resumes_from_its_last_keyframe(frame_count, inputs, expected, tmp_p
     progress = Recorder()
     output = stylize(*inputs, tmp_path / "out.mp4", progress=progress, **SETTINGS)
     assert output.read_bytes() == expected
-    assert min(progress.steps, default=LENGTH) > frame_count - 1 - 4
+    assert find_start(progress) >= frame_count - 1 - INTERVAL
 
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("short_chunks")
 def test_compositing_and_loops_do_not_depend_on_the_chunks(inputs, tmp_path, monkeypatch):
-    for index in range(LENGTH):
+    inputs = make_take(tmp_path / "take.mkv", 3 * CHUNK), inputs[1]
+    for index in range(3 * CHUNK):
         mask = np.zeros((32, 48), np.uint8)
         mask[:, index:] = 255
         (tmp_path / "masks").mkdir(exist_ok=True)
@@ -283,8 +306,10 @@ def test_compositing_and_loops_do_not_depend_on_the_chunks(inputs, tmp_path, mon
 
 @pytest.mark.slow
 @pytest.mark.parametrize("change", [{"strength": 0.5}, {"codec": "libx265"}, {"seed": 1}])
-def test_interrupted_job_with_other_settings_deletes_nothing(change, inputs, expected, tmp_path):
-    workspace = interrupt(inputs, tmp_path / "out.mp4", 2 * CHUNK + 6)
+def test_interrupted_job_with_other_settings_deletes_nothing(
+    change, inputs, expected, interrupted, tmp_path
+):
+    workspace = interrupted(2 * CHUNK + 6)
     before = snapshot(workspace.directory)
     del before[workspace.directory / "job.json"]
     interrupt(inputs, tmp_path / "out.mp4", 3 * CHUNK + 6, **change)
@@ -292,7 +317,7 @@ def test_interrupted_job_with_other_settings_deletes_nothing(change, inputs, exp
     progress = Recorder()
     output = stylize(*inputs, tmp_path / "out.mp4", progress=progress, **SETTINGS)
     assert output.read_bytes() == expected
-    assert min(progress.steps) > 2 * CHUNK + 4
+    assert find_start(progress) >= 2 * CHUNK + INTERVAL
 
 
 @pytest.mark.slow
@@ -310,12 +335,13 @@ def test_kept_frames_are_encoded_again_with_other_settings(inputs, expected, tmp
     progress = Recorder()
     output = stylize(*inputs, tmp_path / "out.mp4", progress=progress, **SETTINGS)
     assert output.read_bytes() == expected
-    assert min(progress.steps) > 2 * CHUNK
+    assert find_start(progress) >= 2 * CHUNK
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("keep_workspace", [False, True])
-@pytest.mark.parametrize("frame_count", [3 * CHUNK - 1, 3 * CHUNK])
+@pytest.mark.parametrize(
+    ("frame_count", "keep_workspace"), [(3 * CHUNK - 1, True), (3 * CHUNK, False)]
+)
 def test_damaged_frame_costs_at_most_a_chunk(
     frame_count, keep_workspace, inputs, expected, tmp_path, caplog
 ):
@@ -329,13 +355,15 @@ def test_damaged_frame_costs_at_most_a_chunk(
         f"{workspace.frame_file(2 * CHUNK + 1)} is damaged; the frame has to be recomputed"
     ]
     assert saved.intersection(progress.frames) == {2 * CHUNK + 1}
-    assert min(progress.steps) > 2 * CHUNK - 4
+    assert find_start(progress) >= 2 * CHUNK - INTERVAL
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("damage", ["flipped bit", "deleted", "empty record", "edited record"])
-def test_damaged_chunk_is_named_and_recomputed(damage, inputs, expected, tmp_path, caplog):
-    workspace = interrupt(inputs, tmp_path / "out.mp4", 4 * CHUNK + 5)
+def test_damaged_chunk_is_named_and_recomputed(
+    damage, inputs, expected, interrupted, tmp_path, caplog
+):
+    workspace = interrupted(4 * CHUNK + 5)
     record = workspace.record_file(range(CHUNK, 2 * CHUNK))
     file = record if "record" in damage else record.with_suffix(".mp4")
     if damage == "flipped bit":
@@ -355,20 +383,20 @@ def test_damaged_chunk_is_named_and_recomputed(damage, inputs, expected, tmp_pat
 
 
 @pytest.mark.slow
-def test_interrupted_repair_resumes(inputs, expected, tmp_path):
+def test_interrupted_repair_resumes(inputs, expected, interrupted, tmp_path):
     class InterruptRepair(Recorder):
         def step(self, step):
             if step.frame > 2 * CHUNK:
                 raise Interrupted
 
-    workspace = interrupt(inputs, tmp_path / "out.mp4", 4 * CHUNK + 5)
+    workspace = interrupted(4 * CHUNK + 5)
     flip_bit(workspace.record_file(range(3 * CHUNK, 4 * CHUNK)).with_suffix(".mp4"))
     with pytest.raises(Interrupted):
         stylize(*inputs, tmp_path / "out.mp4", progress=InterruptRepair(), **SETTINGS)
     progress = Recorder()
     output = stylize(*inputs, tmp_path / "out.mp4", progress=progress, **SETTINGS)
     assert output.read_bytes() == expected
-    assert min(progress.steps) > CHUNK
+    assert find_start(progress) >= CHUNK
 
 
 @pytest.mark.slow

@@ -5,7 +5,7 @@ import threading
 import pytest
 
 from tests.clips import make_clip
-from tests.pipeline.helpers import Interrupted, Recorder, fast_keywords, read_files
+from tests.pipeline.helpers import Interrupted, Recorder, fast_keywords, read_files, shorten_chunks
 from vidstyle import concurrency, stylize
 from vidstyle.media.decoding.source import open_source
 from vidstyle.media.decoding.video_decoder import VideoDecoder
@@ -23,14 +23,20 @@ NO_STYLE = fast_keywords(style_weight=0)
 
 @pytest.fixture(autouse=True)
 def short_chunks(monkeypatch):
-    for module in ("chunks.records", "chunks.store", "segments"):
-        monkeypatch.setattr(f"vidstyle.pipeline.{module}.CHUNK_FRAMES", CHUNK)
-    monkeypatch.setattr(encoder, "MAX_BACKLOG_FRAMES", 2)
+    shorten_chunks(monkeypatch, CHUNK)
 
 
 @pytest.fixture(scope="module")
 def clip(tmp_path_factory):
     return make_clip(tmp_path_factory.mktemp("clip") / "in.mp4", LENGTH)
+
+
+@pytest.fixture(scope="module")
+def expected(clip):
+    """The bytes of the video from an undisturbed job."""
+    with pytest.MonkeyPatch.context() as patch:
+        shorten_chunks(patch, CHUNK)
+        return stylize(clip, [], clip.with_name("expected.mp4"), **NO_STYLE).read_bytes()
 
 
 @pytest.fixture
@@ -52,12 +58,9 @@ def read_output(path):
     return read_files(path) if path.is_dir() else path.read_bytes()
 
 
-@pytest.mark.parametrize("name", ["out.mp4", "out.gif", "out"])
-@pytest.mark.parametrize("composites", [False, True])
-def test_output_does_not_depend_on_the_cores(name, composites, clip, use_cores, tmp_path):
-    options = {"overwrite": True, "fps": 40, **NO_STYLE}
-    if composites:
-        options["strength"] = 0.5
+@pytest.mark.parametrize(("name", "strength"), [("out.mp4", 0.5), ("out.gif", 1), ("out", 1)])
+def test_output_does_not_depend_on_the_cores(name, strength, clip, use_cores, tmp_path):
+    options = {"overwrite": True, "fps": 40, "strength": strength, **NO_STYLE}
     expected = read_output(stylize(clip, [], tmp_path / name, **options))
     for cores in 6, 16:
         use_cores(cores)
@@ -78,10 +81,9 @@ def test_saved_frames_are_read_only_on_few_cores(
 
 @pytest.mark.parametrize("strength", [1, 0.5])
 def test_stalled_encoder_spills_to_disk_and_the_next_chunk_passes_it(
-    strength, clip, use_cores, tmp_path, monkeypatch
+    strength, clip, expected, use_cores, tmp_path, monkeypatch
 ):
     options = NO_STYLE | {"strength": strength}
-    expected = stylize(clip, [], tmp_path / "expected.mp4", **options).read_bytes()
     use_cores(16)
     has_passed, reads = threading.Event(), set()
 
@@ -100,9 +102,8 @@ def test_stalled_encoder_spills_to_disk_and_the_next_chunk_passes_it(
 
 @pytest.mark.parametrize("is_damaged", [False, True])
 def test_job_that_is_interrupted_inside_a_chunk_leaves_no_thread_and_resumes(
-    is_damaged, clip, use_cores, tmp_path, monkeypatch, caplog
+    is_damaged, clip, expected, use_cores, tmp_path, monkeypatch, caplog
 ):
-    expected = stylize(clip, [], tmp_path / "expected.mp4", **NO_STYLE).read_bytes()
     use_cores(16)
     monkeypatch.setattr("vidstyle.pipeline.saving._MAX_PENDING_FRAMES", 0)
     before = set(threading.enumerate())
@@ -132,14 +133,14 @@ def test_error_of_a_streaming_encoder_ends_the_job(clip, use_cores, tmp_path, mo
         stylize(clip, [], tmp_path / "out.mp4", **NO_STYLE)
 
 
-def test_receiver_of_progress_cannot_change_the_output(clip, use_cores, tmp_path):
+def test_receiver_of_progress_cannot_change_the_output(clip, expected, use_cores, tmp_path):
     class Scribbler(Progress):
         def frame(self, index, image):
             image[:] = 0
 
     use_cores(16)
     output = stylize(clip, [], tmp_path / "out.mp4", progress=Scribbler(), **NO_STYLE)
-    assert output.read_bytes() == stylize(clip, [], tmp_path / "b.mp4", **NO_STYLE).read_bytes()
+    assert output.read_bytes() == expected
 
 
 def test_no_image_is_prepared_for_the_progress_bar(clip, tmp_path, monkeypatch):

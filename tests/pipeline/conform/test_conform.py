@@ -1,6 +1,7 @@
 """After a new, lossy export, `conform` keeps the approved frames, and looks follow their shots."""
 
 import shlex
+import shutil
 from functools import cache
 from pathlib import Path
 
@@ -11,8 +12,10 @@ import pytest
 from tests.clips import make_clip, read_frames
 from tests.pipeline.helpers import (
     Interrupted,
+    JoinInterrupter,
     Recorder,
-    fast_keywords,
+    cheap_keywords,
+    fast_flags,
     make_style,
     read_stack,
     write_png,
@@ -22,7 +25,9 @@ from vidstyle.pipeline.workspace.frame_store import FrameStore
 
 MEDIA = Path(__file__).parents[3] / "sample_media"
 CLIPS = {"a": "clip.mp4", "b": "cockatoo.mp4", "c": "city.mp4", "d": "rabbit.mp4"}
-LOOKS = "seed = 0\n\n[[shots]]  # the bird\nat = '7f'\nstyle = 'other.png'\n"
+LOOKS = "seed = 0\n\n[[shots]]  # the bird\nat = '7f'\nstyle = 'other.png'\nseed = 1\n"
+"""The seed tells the two looks apart even with a style weight of 0."""
+STYLED = {"style_weight": 1}
 
 
 @cache
@@ -38,7 +43,8 @@ def export(name, pieces):
 
 
 def run(function, source, styles="style.png", **keywords):
-    keywords = fast_keywords(codec="ffv1", frame_iterations=0) | keywords
+    """Copies the frames instead of stylizing them, unless `keywords` has `STYLED`."""
+    keywords = cheap_keywords(codec="ffv1", style_weight=0) | keywords
     if function is conform:
         return conform(source, styles, "out.mkv", **keywords)
     keywords.setdefault("progress", Recorder())
@@ -54,17 +60,24 @@ def read_tree():
     return {path: path.read_bytes() for path in Path().rglob("*") if path.is_file()}
 
 
+@pytest.fixture(scope="module")
+def inputs(tmp_path_factory):
+    directory = tmp_path_factory.mktemp("inputs")
+    make_style(directory / "style.png")
+    make_style(directory / "other.png", seed=9)
+    (directory / "looks.toml").write_text(LOOKS)
+    export(directory / "edit1.mp4", "a06 b06 c06")
+    return directory
+
+
 @pytest.fixture(autouse=True)
-def files(tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
-    make_style(Path("style.png"))
-    make_style(Path("other.png"), seed=9)
-    Path("looks.toml").write_text(LOOKS)
-    export("edit1.mp4", "a06 b06 c06")
+def files(inputs, tmp_path, monkeypatch):
+    monkeypatch.chdir(shutil.copytree(inputs, tmp_path, dirs_exist_ok=True))
 
 
 def test_swapped_and_trimmed_shots_are_kept_by_the_printed_command(capsys):
     flags = "style.png -o out.mkv --preset draft --codec ffv1 --config looks.toml --keep-workspace"
+    flags += " " + " ".join(fast_flags())
     assert cli.main(["edit1.mp4", *flags.split()]) == 0
     approved = read_stack(Path("out.mkv"))
     export("edit2.mp4", "b26 a05")
@@ -121,7 +134,8 @@ def test_keywords_and_named_cuts_follow_their_shots():
 def test_trimmed_shot_is_kept_with_a_blend_or_a_still_mask(keywords):
     styles, mask = ["style.png", "other.png"], np.uint8(np.indices((54, 96))[1] > 48) * 255
     write_png(Path("mask.png"), mask)
-    run(stylize, "edit1.mp4", styles, **keywords)
+    keywords = keywords | STYLED
+    run(stylize, export("edit1.mp4", "b06"), styles, **keywords)
     export("edit2.mp4", "b15")
     assert run(conform, "edit2.mp4", styles, **keywords).shots[0].status == "kept"
     write_png(Path("mask.png"), 255 - mask)
@@ -130,7 +144,7 @@ def test_trimmed_shot_is_kept_with_a_blend_or_a_still_mask(keywords):
 
 
 def test_schedule_is_not_moved_silently(caplog):
-    keywords = {"style_schedule": "0f: style.png, 6f: other.png", "style_fade": 0}
+    keywords = {"style_schedule": "0f: style.png, 6f: other.png", "style_fade": 0, **STYLED}
     run(stylize, "edit1.mp4", [], **keywords)
     result = run(conform, export("edit2.mp4", "b06 c06"), [], **keywords)
     assert [shot.status for shot in result.shots[:2]] == ["changed: style", "kept"]
@@ -151,6 +165,17 @@ def test_job_without_the_step_suggests_it_and_loses_nothing(caplog):
     assert not run_next("edit2.mp4", result)
     store = FrameStore(Path("out.mkv.vidstyle"))
     assert [store.frame_file(index).read_bytes() for index in range(5)] == expected
+
+
+def test_step_discards_the_chunks_of_a_job_that_began_without_it():
+    """The trimmed shot lacks no frame, so only the step can tell that its chunk is outdated."""
+    run(stylize, export("edit1.mp4", "a06"))
+    approved = read_stack(Path("out.mkv"))
+    with pytest.raises(Interrupted):
+        run(stylize, export("edit2.mp4", "a15"), progress=JoinInterrupter())
+    assert (read_stack(Path("edit2.mp4")) != approved[1:5]).any()  # the export is lossy
+    assert not run_next("edit2.mp4", run(conform, "edit2.mp4"))
+    np.testing.assert_array_equal(read_stack(Path("out.mkv")), approved[1:5])
 
 
 def list_looks():
@@ -184,10 +209,10 @@ def test_takes_that_meet_without_a_visible_cut_keep_their_looks():
 
 
 def test_black_gap_costs_no_shot():
-    run(stylize, "edit1.mp4")
+    run(stylize, export("edit1.mp4", "a06 c06"), **STYLED)
     black = [0 * read_shot("a")[0]] * 3
     make_clip(Path("edit2.mp4"), read_shot("a")[:6] + black + read_shot("c")[:6])
-    assert not run_next("edit2.mp4", run(conform, "edit2.mp4"))
+    assert not run_next("edit2.mp4", run(conform, "edit2.mp4", **STYLED))
     assert read_stack(Path("out.mkv"))[6:9].max() < 8
 
 
@@ -204,13 +229,13 @@ def with_price(images, text):
 def test_corrected_frames_are_stylized_again_and_the_others_stay():
     shot = read_shot("a")
     make_clip(Path("edit1.mp4"), shot[:3] + with_price(shot[3:6], "15") + shot[6:])
-    run(stylize, "edit1.mp4")
+    run(stylize, "edit1.mp4", **STYLED)
     approved = read_stack(Path("out.mkv"))
     make_clip(Path("edit2.mp4"), shot[:3] + with_price(shot[3:6], "18") + shot[6:])
-    assert run_next("edit2.mp4", run(conform, "edit2.mp4")) == [3, 4, 5]
+    assert run_next("edit2.mp4", run(conform, "edit2.mp4", **STYLED)) == [3, 4, 5]
     is_changed = (read_stack(Path("out.mkv")) != approved).any(axis=(1, 2, 3))
     assert is_changed.tolist() == 3 * [False] + 3 * [True] + 3 * [False]
-    assert len(run(stylize, "edit2.mp4", shots=[{"at": "0f", "seed": 1}])) == 9
+    assert len(run(stylize, "edit2.mp4", shots=[{"at": "0f", "seed": 1}], **STYLED)) == 9
 
 
 def test_small_changes_do_not_add_up_over_several_edits():
@@ -219,15 +244,15 @@ def test_small_changes_do_not_add_up_over_several_edits():
         return make_clip(Path(f"edit{step}.mkv"), images, codec="ffv1", pix_fmt="bgr0")
 
     shot, counts = read_shot("a")[:3], []
-    run(stylize, brighten(0), style_weight=0)
+    run(stylize, brighten(0))
     for step in range(1, 5):
-        counts.append(len(run_next(brighten(step), run(conform, brighten(step), style_weight=0))))
+        counts.append(len(run_next(brighten(step), run(conform, brighten(step)))))
     assert counts[0] == 0
     assert sum(counts) == 3
 
 
 def test_looks_that_meet_within_a_dissolve_are_reported():
-    keywords = {"style_weight": 0, "cuts": ["none", "6f"], "shots": [{"at": "7f", "seed": 1}]}
+    keywords = {"cuts": ["none", "6f"], "shots": [{"at": "7f", "seed": 1}]}
     run(stylize, export("edit1.mp4", "a06 c39"), **keywords)
     first, second = np.array(read_shot("a")), np.array(read_shot("c"))
     weights = np.linspace(0, 1, 8)[1:-1, None, None, None]
@@ -239,7 +264,6 @@ def test_looks_that_meet_within_a_dissolve_are_reported():
 
 @pytest.mark.parametrize("keywords", [{"loop": True}, {"keyframe_interval": 1, "refine": False}])
 def test_shot_that_cannot_have_gaps_is_stylized_whole(keywords):
-    keywords |= {"style_weight": 0}
     run(stylize, export("edit1.mp4", "a06"), **keywords)
     result = run(conform, export("edit2.mp4", "a08"), **keywords)
     assert run_next("edit2.mp4", result) == [*range(8)]

@@ -7,14 +7,23 @@ import numpy as np
 import pytest
 
 from tests.clips import make_clip
-from tests.pipeline.helpers import Interrupted, Recorder, fast_keywords, make_style, read_stack
+from tests.pipeline.helpers import (
+    Interrupted,
+    JoinInterrupter,
+    Recorder,
+    cheap_keywords,
+    make_style,
+    read_stack,
+)
 from tests.scenes import Scene
 from vidstyle import conform, stylize
 from vidstyle.pipeline.workspace.frame_store import FrameStore
 
 HEAD, TAIL = 7, 3
 IMAGES = [Scene(size=(32, 48)).frame(t / 2) for t in range(HEAD + 4 + TAIL)]
-SETTINGS = fast_keywords(codec="ffv1", keyframe_interval=2, cuts=["none"], saliency=False)
+SETTINGS = cheap_keywords(
+    codec="ffv1", keyframe_interval=2, cuts=["none"], color_transfer=True, preserve_skin=0
+)
 
 
 def run(directory, name, progress=None, **options):
@@ -64,26 +73,24 @@ def test_new_frames_go_on_from_the_approved_strokes(directory):
         assert np.abs(new - old).mean() < np.abs(new - (255 - old)).mean() / 3
 
 
-@pytest.mark.parametrize("count", [1, 5, HEAD + 2])
-def test_interrupted_job_resumes_to_the_same_frames(reference, directory, count, monkeypatch):
+def test_interrupted_job_resumes_to_the_same_frames(reference, directory, monkeypatch):
+    """The job stops after the head's first frame, in its second block, and in the tail."""
     monkeypatch.setattr("vidstyle.pipeline.segments._BACKWARD_BLOCK_FRAMES", 3)
+    monkeypatch.setattr("vidstyle.pipeline.saving._MAX_PENDING_FRAMES", 0)  # stops at once
     conform_longer(directory)
-    with pytest.raises(Interrupted):
-        run(directory, "long.mkv", Recorder(stop_after=count))
-    conform_longer(directory)
-    longer, stylized = run(directory, "long.mkv")
-    assert len(stylized) <= HEAD + TAIL - count
+    recorders = [*map(Recorder, (1, 4, 4))]
+    for recorder in recorders:
+        with pytest.raises(Interrupted):
+            run(directory, "long.mkv", recorder)
+        conform_longer(directory)
+    longer, last = run(directory, "long.mkv")
+    assert [index for recorder in recorders for index in recorder.frames] + last == reference[3]
     np.testing.assert_array_equal(longer, reference[2])
 
 
 def test_job_that_began_without_the_step_leaves_no_strokes(reference, directory):
-    class Interrupter(Recorder):
-        def stage(self, name, done=0, total=0):
-            if name == "joining the chunks":
-                raise Interrupted
-
     with pytest.raises(Interrupted):
-        run(directory, "long.mkv", Interrupter())
+        run(directory, "long.mkv", JoinInterrupter())
     conform_longer(directory)
     np.testing.assert_array_equal(run(directory, "long.mkv")[0], reference[2])
 

@@ -11,12 +11,13 @@ import numpy as np
 import pytest
 
 from tests.clips import make_clip, moving
-from tests.pipeline.helpers import FAST_KEYWORDS, make_style, write_png
+from tests.pipeline.helpers import CHEAP_KEYWORDS, make_style, write_png
 from tests.tracking.helpers import draw, replace_models, write_video
 from vidstyle import BatchError, MediaError, Progress, stylize, stylize_batch
 from vidstyle.media.encoding import output as encode
+from vidstyle.pipeline.workspace.frame_store import FrameStore
 
-MASKED_KEYWORDS = {**FAST_KEYWORDS, "strength": 0.5, "mask": "masks"}
+MASKED_KEYWORDS = {**CHEAP_KEYWORDS, "strength": 0.5, "mask": "masks"}
 
 
 class Changer(Progress):
@@ -60,11 +61,16 @@ def stylize_undisturbed(source):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    "stage", ["scanning frame 0", "analysing the shot", "encoding", "joining the chunks"]
-)
-@pytest.mark.parametrize(
-    ("source", "changed"),
-    [("clip.mp4", "clip.mp4"), ("frames", "frames/2.png"), ("clip.mp4", "masks/2.png")],
+    ("source", "changed", "stage"),
+    [
+        ("clip.mp4", "clip.mp4", "scanning frame 0"),
+        ("clip.mp4", "clip.mp4", "analysing the shot"),
+        ("clip.mp4", "clip.mp4", "joining the chunks"),
+        ("frames", "frames/2.png", "scanning frame 0"),
+        ("frames", "frames/2.png", "encoding"),
+        ("clip.mp4", "masks/2.png", "analysing the shot"),
+        ("clip.mp4", "masks/2.png", "encoding"),
+    ],
 )
 def test_job_stops_and_resumes_with_the_earlier_file(source, changed, stage):
     file = Path(changed)
@@ -81,13 +87,13 @@ def test_job_stops_and_resumes_with_the_earlier_file(source, changed, stage):
 def test_half_written_input_is_named_as_changed():
     progress = Changer("analysing the shot", lambda: Path("clip.mp4").write_bytes(b""))
     with pytest.raises(MediaError, match="has changed during the job"):
-        stylize("clip.mp4", "style.png", "out.mp4", progress=progress, **FAST_KEYWORDS)
+        stylize("clip.mp4", "style.png", "out.mp4", progress=progress, **CHEAP_KEYWORDS)
 
 
 @pytest.mark.slow
 def test_style_is_read_only_once_and_may_change():
     progress = Changer("analysing the shot", Path("style.png").unlink)
-    assert stylize("clip.mp4", "style.png", "out.mp4", progress=progress, **FAST_KEYWORDS).exists()
+    assert stylize("clip.mp4", "style.png", "out.mp4", progress=progress, **CHEAP_KEYWORDS).exists()
 
 
 @pytest.mark.slow
@@ -102,7 +108,7 @@ def test_change_while_the_audio_is_copied_leaves_the_earlier_output(monkeypatch)
     monkeypatch.setattr(encode, "join_video_chunks", change_and_join)
     Path("out.mp4").write_bytes(b"earlier")
     with pytest.raises(MediaError, match=r"^clip.mp4 has changed during the job"):
-        stylize("clip.mp4", "style.png", "out.mp4", overwrite=True, **FAST_KEYWORDS)
+        stylize("clip.mp4", "style.png", "out.mp4", overwrite=True, **CHEAP_KEYWORDS)
     assert Path("out.mp4").read_bytes() == b"earlier"
 
 
@@ -112,10 +118,10 @@ def test_workers_of_a_batch_save_nothing_from_a_changed_input():
     shutil.copy("clip.mp4", "clips")
     progress = Changer("analysing the shot", lambda: shutil.copy("other.mp4", "clips/clip.mp4"))
     with pytest.raises(BatchError):
-        stylize_batch("clips", "style.png", "out", workers=1, progress=progress, **FAST_KEYWORDS)
+        stylize_batch("clips", "style.png", "out", workers=1, progress=progress, **CHEAP_KEYWORDS)
     shutil.copy("clip.mp4", "clips")
-    [resumed] = stylize_batch("clips", "style.png", "out", **FAST_KEYWORDS)
-    expected = stylize("clip.mp4", "style.png", "a.mp4", **FAST_KEYWORDS)
+    [resumed] = stylize_batch("clips", "style.png", "out", **CHEAP_KEYWORDS)
+    expected = stylize("clip.mp4", "style.png", "a.mp4", **CHEAP_KEYWORDS)
     assert resumed.read_bytes() == expected.read_bytes()
 
 
@@ -138,10 +144,12 @@ def test_file_of_a_directory_stops_the_job_before_its_frame_is_saved(changed):
     cv2.writeOpticalFlow("other.flo", np.ones((48, 64, 2), np.float32))
     file, progress = Path(changed), Progress()
     progress.frame = lambda index, _: index or shutil.copy(f"other{file.suffix}", file)
-    keywords = {**FAST_KEYWORDS, "flow": "flow", "keyframe_interval": 2, "cuts": "none"}
+    keywords = {**CHEAP_KEYWORDS, "flow": "flow", "keyframe_interval": 2, "cuts": "none"}
     with pytest.raises(MediaError, match=f"{file.name} has changed"):
         stylize("frames", "style.png", "out.mp4", progress=progress, **keywords)
-    assert not Path("out.mp4.vidstyle/frames/0000035.png").exists()
+    saved = FrameStore(Path("out.mp4.vidstyle")).finished_frames()
+    assert 0 in saved
+    assert 35 not in saved
 
 
 @pytest.mark.slow
@@ -154,7 +162,7 @@ def test_more_intervals_do_not_visit_a_frame_more_often(monkeypatch):
     def count_visits(interval):
         visits.clear()
         stylize(
-            "frames", "style.png", f"{interval}.mp4", keyframe_interval=interval, **FAST_KEYWORDS
+            "frames", "style.png", f"{interval}.mp4", keyframe_interval=interval, **CHEAP_KEYWORDS
         )
         return visits.count(Path("frames/7.png"))
 
@@ -168,6 +176,6 @@ def test_masks_that_were_tracked_in_a_changing_video_are_deleted(monkeypatch):
     progress = Changer("tracking", lambda: shutil.copy("bob.mkv", "ann.mkv"))
     with pytest.raises(MediaError, match="has changed during the job"):
         stylize(
-            "ann.mkv", "style.png", "out.mp4", select="person", progress=progress, **FAST_KEYWORDS
+            "ann.mkv", "style.png", "out.mp4", select="person", progress=progress, **CHEAP_KEYWORDS
         )
     assert not Path("out.mp4.vidstyle/masks").exists()

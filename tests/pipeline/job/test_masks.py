@@ -10,7 +10,7 @@ import pytest
 
 from tests.clips import make_clip
 from tests.pipeline.helpers import (
-    fast_keywords,
+    cheap_keywords,
     fast_settings,
     list_masks,
     make_style,
@@ -120,7 +120,7 @@ def test_job_interrupted_before_its_first_frame_does_not_track_again(
     video = make_video(tmp_path, (SCENE, range(2)))
     arguments = video, make_style(tmp_path / "style.png"), tmp_path / "out"
     for point in ("150,10", "38,54"):  # the masks of other settings are not reused
-        settings = fast_keywords(select=[point], mask_invert=True)
+        settings = cheap_keywords(select=[point], mask_invert=True)
         with pytest.raises(KeyboardInterrupt):
             stylize(*arguments, progress=Interrupt(), **settings)
     monkeypatch.delattr("vidstyle.tracking.named.track")

@@ -13,9 +13,11 @@ from PIL import Image
 from benchmarks.styles import SAMPLES
 from tests.clips import Colors, make_clip, read_frames
 from tests.pipeline.helpers import (
+    CHEAP_KEYWORDS,
     FRAMES,
     Interrupted,
     Recorder,
+    cheap_keywords,
     fast_keywords,
     fast_settings,
     make_style,
@@ -34,6 +36,7 @@ from vidstyle.media.decoding.source import Source, open_source
 from vidstyle.media.images import files as images
 from vidstyle.pipeline.job.description import Job
 from vidstyle.pipeline.job.job_inputs import JobInputs
+from vidstyle.pipeline.job.looks import share_shot
 from vidstyle.pipeline.job.painting_files import export_frames, find_paintings
 from vidstyle.pipeline.job.preparation import prepare_preview
 
@@ -63,7 +66,7 @@ def keyframes(exported, tmp_path):
 
 def stylize_from_keyframes(video, keyframes, tmp_path):
     """Returns the frames stylized from the user keyframes alone, without a style image."""
-    stylize(video, [], tmp_path / "out", **fast_keywords(keyframes=[str(keyframes)]))
+    stylize(video, [], tmp_path / "out", **cheap_keywords(keyframes=[str(keyframes)]))
     return [np.array(Image.open(path)) for path in sorted((tmp_path / "out").iterdir())]
 
 
@@ -288,7 +291,7 @@ def test_painting_is_decoded_once_to_check_it_and_once_to_use_it(video, tmp_path
     file = write_png(tmp_path / "frame_000000.png", 255 - read_frames(video)[0])
     styles = [make_style(tmp_path / f"style{seed}.png", seed) for seed in range(2)]
     with patch.object(images, "_apply_orientation", wraps=images._apply_orientation) as decode:
-        stylize(video, styles, tmp_path / "out", **fast_keywords(keyframes=file))
+        stylize(video, styles, tmp_path / "out", **cheap_keywords(keyframes=file))
     assert [Path(call.args[1].filename) for call in decode.call_args_list].count(file) == 2
 
 
@@ -297,7 +300,7 @@ def test_painting_is_decoded_once_to_check_it_and_once_to_use_it(video, tmp_path
 def test_job_keeps_the_paintings_with_which_it_began(action, video, tmp_path):
     frames = read_frames(video)
     files = [write_png(tmp_path / f"frame_{t:06}.png", 255 - frames[t]) for t in (0, FRAMES)]
-    keywords = fast_keywords(keyframes=files)
+    keywords = cheap_keywords(keyframes=files)
     expected = read_stack(stylize(video, [], tmp_path / "undisturbed", **keywords))
     progress = Progress()
     progress.start = lambda *_: (
@@ -317,7 +320,7 @@ def test_weights_or_masks_without_a_style_apply_to_the_paintings(flag, video, ke
     left = np.tile(np.uint8([255, 0]).repeat(24), (32, 1))
     masks = [write_png(tmp_path / f"{n}.png", mask) for n, mask in enumerate([left, ~left])]
     values = {"style_blend": [1, 3], "mask": masks}
-    keywords = fast_keywords(keyframes=keyframes, temporal_weight=0, **{flag: values[flag]})
+    keywords = cheap_keywords(keyframes=keyframes, temporal_weight=0, **{flag: values[flag]})
     without_style, with_styles = (
         read_stack(stylize(video, styles, tmp_path / name, **keywords))
         for name, styles in [("a", []), ("b", files)]
@@ -331,7 +334,7 @@ def test_single_mask_protects_the_rest_with_any_number_of_paintings(indices, vid
     frames = read_frames(video)
     files = [write_png(tmp_path / f"frame_{t:06}.png", 255 - frames[t]) for t in indices]
     mask = write_png(tmp_path / "mask.png", np.tile(np.uint8([255, 0]).repeat(24), (32, 1)))
-    keywords = fast_keywords(keyframes=files, mask=mask, end="3f")
+    keywords = cheap_keywords(keyframes=files, mask=mask, end="3f")
     result = read_stack(stylize(video, [], tmp_path / "out", **keywords))
     np.testing.assert_array_equal(result[:, :, 24:], np.stack(frames)[:3, :, 24:])
 
@@ -343,7 +346,7 @@ def interrupted(video, tmp_path):
     file = write_png(tmp_path / "paintings" / "frame_000000.png", 255 - read_frames(video)[0])
 
     def run(name="out", **options):
-        keywords = fast_keywords(keyframes=file.parent, end="3f", keyframe_interval=2) | options
+        keywords = cheap_keywords(keyframes=file.parent, end="3f", keyframe_interval=2) | options
         return read_stack(stylize(video, [], tmp_path / name, **keywords))
 
     with pytest.raises(Interrupted):
@@ -385,30 +388,21 @@ def long_take(tmp_path_factory):
     return directory
 
 
-def preview_take(take, index, painted, directory, **settings):
-    """Returns the preview of the frame `index` of a job that has a painting of another frame."""
-    file = write_png(directory / f"frame_{painted:06}.png", OTHER_PAINTING)
-    settings = fast_settings(keyframes=[str(file)], **settings)
-    job = Job.create(take, SAMPLES / "style.jpg", directory / "out", settings)
-    return JobInputs(prepare_preview(job, 48)).stylize_frame(index).image
-
-
 @pytest.mark.slow
-@pytest.mark.parametrize(("index", "painted"), [(600, 10), (10, 600)])
 @pytest.mark.parametrize("cut", [10, 11, 255, 256, 257, 512, 600, 601])
-def test_preview_finds_a_cut_anywhere_before_a_far_painting(
-    index, painted, cut, long_take, tmp_path
-):
-    plain, outlined = (
-        preview_take(long_take, index, painted, tmp_path, cuts=[f"{cut}f"], outlines=outlines)
-        for outlines in (False, True)
-    )
-    assert np.array_equal(plain, outlined) == (cut in (10, 601))
+def test_preview_finds_a_cut_anywhere_before_a_far_painting(cut, long_take, tmp_path):
+    settings = Settings.load(style_weight=0, cuts=[f"{cut}f"])
+    inputs = JobInputs(prepare_preview(Job.create(long_take, [], tmp_path / "out", settings), 48))
+    for index, painted in (600, 10), (10, 600):
+        assert share_shot(inputs.job, inputs.source, index, painted) == (cut in (10, 601))
 
 
 @pytest.mark.slow
 def test_preview_of_the_next_frame_does_not_read_the_whole_shot_again(long_take, tmp_path):
-    preview_take(long_take, 790, 0, tmp_path)
+    file = write_png(tmp_path / "frame_000000.png", OTHER_PAINTING)
+    settings = Settings.load(**CHEAP_KEYWORDS, keyframes=[str(file)])
+    job = Job.create(long_take, SAMPLES / "style.jpg", tmp_path / "out", settings)
+    JobInputs(prepare_preview(job, 48)).stylize_frame(790)
     with patch.object(Source, "to_frame", autospec=True, side_effect=Source.to_frame) as spy:
-        preview_take(long_take, 791, 0, tmp_path)
+        JobInputs(prepare_preview(job, 48)).stylize_frame(791)
     assert 0 < spy.call_count < 400

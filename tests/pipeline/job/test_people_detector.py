@@ -48,6 +48,7 @@ def run(tmp_path):
     """Returns a function that stylizes a wooden wall into a directory, with `--model FILE`."""
     source = make_wooden_take(tmp_path / "in.mkv", 5)
     keywords = fast_keywords(model=weights.weights_file(), keyframe_interval=2)
+    keywords |= {"coarse_to_fine": False, "network_width": "full", "frame_iterations": 0}
     return lambda name, **options: stylize(
         source, SAMPLES / "style.jpg", tmp_path / name, **keywords, **options
     )

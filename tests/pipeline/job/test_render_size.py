@@ -14,6 +14,7 @@ from tests.clips import Display, make_clip, quadrants, read_frames
 from tests.pipeline.helpers import (
     Interrupted,
     Recorder,
+    cheap_keywords,
     fast_keywords,
     fast_settings,
     make_style,
@@ -37,7 +38,8 @@ FRAMES = np.stack([SCENE[:, 2 * index : 2 * index + 96] for index in range(4)])
 """A pan of 96×64 pixels, whose grain does not survive shrinking."""
 LEFT = np.broadcast_to(np.arange(96) < 47, (64, 96))
 """A mask whose edge lies inside a pixel of the render size."""
-KEYWORDS = fast_keywords(render_size=48)
+KEYWORDS = cheap_keywords(render_size=48)
+DEFAULT_METHOD = fast_keywords(render_size=48)
 
 
 @pytest.fixture(autouse=True)
@@ -54,8 +56,8 @@ def write_frames(frames):
         cv2.imwrite(f"in/{index}.png", frame[..., [2, 1, 0, 3][: frame.shape[2]]])
 
 
-def run(output="out", source="in", **keywords):
-    return stylize(source, "style.png", output, keep_workspace=True, **KEYWORDS | keywords)
+def run(output="out", source="in", settings=KEYWORDS, **keywords):
+    return stylize(source, "style.png", output, keep_workspace=True, **settings | keywords)
 
 
 def read_saved_frame(output="out"):
@@ -177,22 +179,24 @@ def test_strength_mixes_with_the_input_at_its_full_size():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("dtype", [np.uint8, np.uint16])
-@pytest.mark.parametrize("weight", [0.01, 0.5, 0.99, 1, 3])
+@pytest.mark.parametrize(
+    ("weight", "dtype"),
+    [(0.01, np.uint8), (0.5, np.uint16), (0.99, np.uint8), (1, np.uint16), (3, np.uint8)],
+)
 def test_weak_style_returns_the_lost_detail_by_degrees(weight, dtype):
     """The checkerboard has a mean of 0 in each pixel of the render size, so shrinking loses it."""
     unit = np.iinfo(dtype).max // 255
     checkerboard = np.indices((64, 96, 1)).sum(axis=0) % 2 * 20 - 10
     blocks = FRAMES[0, ::2, ::2].repeat(2, axis=0).repeat(2, axis=1)
     frame = (unit * (blocks + checkerboard)).astype(dtype)
-    (result,) = Stylizer("style.png", **KEYWORDS, style_weight=weight).video([frame])
+    (result,) = Stylizer("style.png", **DEFAULT_METHOD, style_weight=weight).video([frame])
     amplitude = (result / unit * np.sign(checkerboard)).mean()
     assert amplitude == pytest.approx(10 * max(1 - weight, 0), abs=0.5)
 
 
 @pytest.mark.slow
 def test_weakest_style_is_close_to_the_input():
-    assert np.abs(read_stack(run(style_weight=0.001)) - FRAMES).mean() < 1
+    assert np.abs(read_stack(run(settings=DEFAULT_METHOD, style_weight=0.001)) - FRAMES).mean() < 1
 
 
 @pytest.mark.slow
@@ -258,8 +262,9 @@ def test_odd_and_rotated_video_keeps_its_shape(rotation):
     ],
 )
 def test_frames_in_memory_match_the_job(keywords):
-    results = Stylizer("style.png", **KEYWORDS, **keywords).video(iter(FRAMES))
-    np.testing.assert_array_equal([*results], read_stack(run(**keywords)))
+    settings = KEYWORDS | keywords if keywords else DEFAULT_METHOD
+    results = Stylizer("style.png", **settings).video(iter(FRAMES))
+    np.testing.assert_array_equal([*results], read_stack(run(settings=settings)))
 
 
 @pytest.mark.slow

@@ -8,9 +8,11 @@ import numpy as np
 import pytest
 
 from tests.pipeline.helpers import (
+    CHEAP_KEYWORDS,
+    FAST_KEYWORDS,
     FRAMES,
+    cheap_keywords,
     fast_flags,
-    fast_keywords,
     fast_settings,
     make_style,
     make_take,
@@ -34,22 +36,27 @@ def inputs(tmp_path, monkeypatch):
     make_style(tmp_path / "other.png", seed=9)
 
 
-def run(style="style.png", workers=None, **keywords):
-    keywords = fast_keywords(cuts=["3f"], **keywords)
+def run(style="style.png", workers=None, settings=CHEAP_KEYWORDS, **keywords):
+    keywords = settings | {"cuts": ["3f"]} | keywords
     shutil.rmtree("out", ignore_errors=True)
     return read_stack(stylize("in.mkv", style, "out/", workers=workers, **keywords))
 
 
-@pytest.mark.parametrize("workers", [None, pytest.param(2, marks=pytest.mark.slow)])
-def test_shot_looks_as_in_a_job_with_its_settings(workers):
-    mixed = run(workers=workers, shots=[{"at": "4f", "style": "other.png", "strength": 0.5}])
-    np.testing.assert_array_equal(mixed[:FRAMES], run()[:FRAMES])
-    np.testing.assert_array_equal(mixed[FRAMES:], run("other.png", strength=0.5)[FRAMES:])
+@pytest.mark.parametrize(
+    ("workers", "settings"),
+    [(None, FAST_KEYWORDS), pytest.param(2, CHEAP_KEYWORDS, marks=pytest.mark.slow)],
+)
+def test_shot_looks_as_in_a_job_with_its_settings(workers, settings):
+    shots = [{"at": "4f", "style": "other.png", "strength": 0.5}]
+    mixed = run(workers=workers, settings=settings, shots=shots)
+    np.testing.assert_array_equal(mixed[:FRAMES], run(settings=settings, end="3f"))
+    second = run("other.png", settings=settings, strength=0.5, start="3f")
+    np.testing.assert_array_equal(mixed[FRAMES:], second)
 
 
 def test_stylizer_gives_the_frames_of_a_job(tmp_path):
     shots = [{"at": "4f", "style": ["other.png"], "style_weight": 2}]
-    stylizer = Stylizer("style.png", **fast_keywords(cuts=["3f"], shots=shots))
+    stylizer = Stylizer("style.png", **cheap_keywords(cuts=["3f"], shots=shots))
     frames = read_stack(tmp_path / "in.mkv").astype(np.uint8)
     np.testing.assert_array_equal([*stylizer.video(frames)], run(shots=shots))
 

@@ -3,7 +3,7 @@
 import numpy as np
 
 from tests.clips import make_clip, moving
-from tests.pipeline.helpers import Recorder, fast_keywords, make_style, read_stack
+from tests.pipeline.helpers import CHEAP_KEYWORDS, Recorder, make_style, read_stack
 from tests.scenes import Scene
 from vidstyle import stylize
 
@@ -17,8 +17,8 @@ SHOTS = {
 class Film:
     """A lossless film of shots with three frames each, and a kept workspace."""
 
-    def __init__(self, directory):
-        self.directory = directory
+    def __init__(self, directory, settings=CHEAP_KEYWORDS):
+        self.directory, self.settings = directory, settings
         self.video, self.style = directory / "in.mkv", make_style(directory / "style.png")
         self.output = directory / "out.mkv"
         self.workspace = directory / "out.mkv.vidstyle"
@@ -31,7 +31,7 @@ class Film:
 
     def run(self, progress=None, output=None, **keywords):
         defaults = {"cuts": self.cuts, "codec": "ffv1", "keep_workspace": True, "overwrite": True}
-        progress, keywords = progress or Recorder(), fast_keywords(**defaults | keywords)
+        progress, keywords = progress or Recorder(), self.settings | defaults | keywords
         stylize(self.video, self.style, output or self.output, progress=progress, **keywords)
         return progress
 

@@ -10,16 +10,11 @@ import pytest
 import torch
 
 from tests.pipeline.helpers import Interrupted, Recorder, make_style, make_video, read_stack
-from tests.pipeline.plan.film import SHOTS, Film
+from tests.pipeline.plan.film import SHOTS
 from tests.scenes import Scene
 from vidstyle import BatchError, MediaError, UsageError, WeightsError, stylize, stylize_batch
 from vidstyle.limits import MAX_STYLES
 from vidstyle.networks.weights import _read_state, weights_file
-
-
-@pytest.fixture
-def film(tmp_path):
-    return Film(tmp_path)
 
 
 @pytest.mark.parametrize(
@@ -28,31 +23,35 @@ def film(tmp_path):
         {"keep_workspace": False},
         {"end": "2f"},
         {"start": "3f", "keep_workspace": False},
-        {"end": "4f", "style_weight": 2},
+        {"end": "4f", "content_weight": 2},
         {"end": "60s", "seed": 2},
     ],
 )
-def test_kept_workspace_outlasts_other_jobs(film, keywords):
+def test_kept_workspace_outlasts_other_jobs(plain_film, keywords):
+    film = plain_film
     film.run()
     for _ in range(2):
         film.run(**keywords)
     assert not film.run().frames
 
 
-def test_kept_workspace_of_a_range_holds_only_two_versions(film):
+def test_kept_workspace_of_a_range_holds_only_two_versions(plain_film):
+    film = plain_film
     for seed in range(3):
         film.run(end="2f", seed=seed)
     assert len([*film.workspace.glob("frames/*.png")]) == 2
     assert len([*film.workspace.rglob("*.png")]) == 4
 
 
-def test_fresh_job_no_longer_keeps_the_workspace(film):
+def test_fresh_job_no_longer_keeps_the_workspace(plain_film):
+    film = plain_film
     film.run()
     assert len(film.run(fresh=True, keep_workspace=False).frames) == 6
     assert not film.workspace.exists()
 
 
-def test_trial_leaves_an_interrupted_job(film, caplog):
+def test_trial_leaves_an_interrupted_job(plain_film, caplog):
+    film = plain_film
     with pytest.raises(Interrupted):
         film.run(Recorder(stop_after=5), keep_workspace=False)
     film.run(end="2f", keep_workspace=False)
@@ -61,8 +60,8 @@ def test_trial_leaves_an_interrupted_job(film, caplog):
     assert not film.workspace.exists()
 
 
-def test_refused_fresh_job_deletes_nothing(film):
-    film.run()
+def test_refused_fresh_job_deletes_nothing(finished_film):
+    film = finished_film
     with pytest.raises(UsageError, match="name the same shot"):
         film.run(fresh=True, shots=[{"at": "1f"}, {"at": "2f"}])
     with pytest.raises(WeightsError):
@@ -124,8 +123,15 @@ def run_timed(film, path):
     return film.run(style_weight=0).frames
 
 
-@pytest.mark.parametrize(("name", "clock"), [("in.mkv", 1000), ("in.mp4", 1000), ("in.mp4", 90000)])
-@pytest.mark.parametrize("late", [{20: 0.003}, {23: 0.21}])
+@pytest.mark.parametrize(
+    ("name", "clock", "late"),
+    [
+        ("in.mkv", 1000, {20: 0.003}),
+        ("in.mp4", 1000, {23: 0.21}),
+        ("in.mp4", 90000, {20: 0.003}),
+        ("in.mp4", 90000, {23: 0.21}),
+    ],
+)
 def test_late_frame_costs_only_its_shot(film, name, clock, late):
     for delays in {}, late:
         write_timed(film.directory / name, 24, clock, delays)
@@ -202,6 +208,6 @@ def test_schedule_may_repeat_a_style_beyond_the_limit(film):
     styles = film.style, make_style(film.directory / "other.png", seed=9)
     count = MAX_STYLES + 6
     schedule = ", ".join(f"{n / 5000:.4f}: {styles[n % 2]}" for n in range(count))
-    keywords = {"style_schedule": schedule, "style_fade": 0.2, "iterations": 1, "end": "2f"}
-    stylize(film.video, [], film.output, preset="draft", **keywords)
+    film.style = []
+    film.run(style_schedule=schedule, style_fade=0.2, end="2f")
     assert len(read_stack(film.output)) == 2

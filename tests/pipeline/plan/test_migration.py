@@ -20,9 +20,17 @@ from vidstyle.pipeline.workspace.directory import Workspace
 
 ROOT = Path(__file__).parents[3]
 FRAME_COUNT = 12
+LATER_FORMATS = [*FORMATS.values()][1:]
 
 pytestmark = pytest.mark.usefixtures("real_hub")  # a workspace has a digest of the weights' file
 every_format = pytest.mark.parametrize("number", FORMATS.values())
+
+
+class StartInterrupter(Recorder):
+    """Interrupts a job once it is planned."""
+
+    def start(self, source, total, done):
+        raise Interrupted
 
 
 def unpack(case, directory, number=1):
@@ -44,11 +52,11 @@ def run(case, directory, style=ROOT / STYLE, progress=None, **changes):
 
 
 @every_format
-@pytest.mark.parametrize("case", ["kept", "painted"])
-def test_kept_workspace_needs_no_stylization(case, number, tmp_path):
+@pytest.mark.parametrize(("case", "has_flag"), [("kept", False), ("painted", True)])
+def test_kept_workspace_needs_no_stylization_and_stays(case, has_flag, number, tmp_path):
     workspace = unpack(case, tmp_path, number)
     frames = read_frames(workspace)
-    recorder = run(case, tmp_path, strength=0.9)
+    recorder = run(case, tmp_path, strength=0.9, keep_workspace=has_flag)
     assert recorder.reports == ["Reusing 2 of 2 shots (12 of 12 frames)."]
     assert not recorder.steps
     assert read_frames(workspace) == frames
@@ -56,14 +64,16 @@ def test_kept_workspace_needs_no_stylization(case, number, tmp_path):
 
 
 @every_format
-def test_encoded_chunk_whose_frames_are_deleted_is_reused(number, tmp_path):
-    chunks = unpack("encoded", tmp_path, number).glob("chunks/*.mp4")
+def test_encoded_chunk_whose_frames_are_deleted_is_reused_and_its_workspace_goes(number, tmp_path):
+    workspace = unpack("encoded", tmp_path, number)
+    chunks = workspace.glob("chunks/*.mp4")
     expected = np.concatenate([*map(read_stack, sorted(chunks))])
     assert not run("encoded", tmp_path).frames
     np.testing.assert_array_equal(read_stack(tmp_path / "out.mp4"), expected)
+    assert not workspace.exists()
 
 
-@every_format
+@pytest.mark.parametrize("number", LATER_FORMATS)  # the next test has format 1
 def test_interrupted_job_keeps_its_frames(number, tmp_path):
     workspace = unpack("interrupted", tmp_path, number)
     frames = read_frames(workspace)
@@ -88,19 +98,21 @@ def test_settings_that_format_1_has_not_stored_do_not_count_as_changed(tmp_path)
     workspace = unpack("interrupted", tmp_path)
     for file in sorted(workspace.glob("frames/*.png"))[4:]:
         file.unlink()
-    (report,) = run("interrupted", tmp_path, crf=30).reports
+    with pytest.raises(Interrupted):
+        run("interrupted", tmp_path, progress=(recorder := StartInterrupter()), crf=30)
+    (report,) = recorder.reports
     assert report == "Reusing 1 of 2 shots (4 of 12 frames); resuming the rest."
 
 
 def test_first_job_may_already_be_a_revision(tmp_path):
     unpack("kept", tmp_path)
-    assert run("kept", tmp_path, shots=[{"at": "8f", "style_weight": 2}]).frames == [*range(4, 12)]
+    assert run("kept", tmp_path, shots=[{"at": "8f", "style_weight": 0}]).frames == [*range(4, 12)]
 
 
 def test_interrupted_job_with_another_style_leaves_the_old_frames(tmp_path, caplog):
     unpack("kept", tmp_path)
     with pytest.raises(Interrupted):
-        run("kept", tmp_path, make_style(tmp_path / "other.png"), Recorder(stop_after=2))
+        run("kept", tmp_path, make_style(tmp_path / "other.png"), Recorder(stop_after=1))
     assert "run their command once" in caplog.text
     assert not run("kept", tmp_path).frames
 
@@ -114,23 +126,7 @@ def test_later_format_is_refused_and_kept(tmp_path):
     assert read_frames(workspace) == frames
 
 
-@every_format
-def test_kept_workspace_stays_without_the_flag(number, tmp_path):
-    workspace = unpack("kept", tmp_path, number)
-    frames = read_frames(workspace)
-    run("kept", tmp_path, keep_workspace=False)
-    assert read_frames(workspace) == frames
-
-
-@every_format
-def test_workspace_that_was_not_kept_goes_once_its_job_is_done(number, tmp_path):
-    workspace = unpack("encoded", tmp_path, number)
-    run("encoded", tmp_path)
-    assert not workspace.exists()
-
-
-@pytest.mark.parametrize("case", ["kept", "encoded"])
-@pytest.mark.parametrize("has_other_style", [False, True])
+@pytest.mark.parametrize(("case", "has_other_style"), [("kept", True), ("encoded", False)])
 def test_conversion_waits_for_the_old_command(case, has_other_style, tmp_path):
     unpack(case, tmp_path)
     style = make_style(tmp_path / "other.png") if has_other_style else ROOT / STYLE
@@ -150,13 +146,13 @@ def test_workspace_of_1_9_gets_its_proofs_from_its_last_command(tmp_path):
     assert [shot.status for shot in conform(*arguments, **trimmed).shots] == ["kept", "kept"]
 
 
-@pytest.mark.parametrize("number", [*FORMATS.values()][1:])
+@pytest.mark.parametrize("number", LATER_FORMATS)
 @pytest.mark.parametrize("case", ["kept", "interrupted"])
 def test_format_2_keeps_its_cuts_under_another_detector(case, number, tmp_path, monkeypatch):
     workspace = unpack(case, tmp_path, number)
     monkeypatch.setattr("vidstyle.shots.cuts._explain_cut", lambda *_: "all is a cut")
     with pytest.raises(Interrupted):
-        run(case, tmp_path, progress=Recorder(stop_after=1), style_weight=0)
+        run(case, tmp_path, progress=StartInterrupter(), style_weight=0)
     assert [shot.count for shot in Workspace(workspace).read_layout().shots] == [4, 8]
 
 

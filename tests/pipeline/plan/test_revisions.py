@@ -5,19 +5,22 @@ import shutil
 import numpy as np
 import pytest
 
-from tests.pipeline.helpers import Interrupted, Recorder, make_style, read_stack, write_png
+from tests.pipeline.helpers import (
+    FAST_KEYWORDS,
+    Interrupted,
+    JoinInterrupter,
+    Recorder,
+    make_style,
+    read_stack,
+    write_png,
+)
 from tests.pipeline.plan.film import SHOTS, Film
 from tests.scenes import procedural_image
 from vidstyle.pipeline.workspace.directory import Workspace
 
 
-@pytest.fixture
-def film(tmp_path):
-    return Film(tmp_path)
-
-
-def test_new_look_costs_its_shot(film):
-    assert not film.run().reports
+def test_new_look_costs_its_shot(finished_film):
+    film = finished_film
     approved = read_stack(film.output)
     other = make_style(film.directory / "other.png", seed=9)
     recorder = film.revise(shots=[{"at": "4f", "style": other}])
@@ -30,10 +33,9 @@ def test_new_look_costs_its_shot(film):
 @pytest.mark.parametrize(
     ("edit", "stylized"), [("ba", []), ("cab", [0, 1, 2]), ("b", []), ("aba", [])]
 )
-def test_shots_are_found_in_a_new_edit(film, edit, stylized):
-    film.run()
-    film.edit(edit)
-    assert film.revise().frames == stylized
+def test_shots_are_found_in_a_new_edit(finished_film, edit, stylized):
+    finished_film.edit(edit)
+    assert finished_film.revise().frames == stylized
 
 
 def test_trial_of_one_shot_counts_for_the_whole_film(film):
@@ -41,16 +43,15 @@ def test_trial_of_one_shot_counts_for_the_whole_film(film):
     assert film.revise().frames == [0, 1, 2]
 
 
-def test_changed_setting_is_named(film):
-    film.run()
-    (report,) = film.revise(style_scale=2).reports
+def test_changed_setting_is_named(plain_film):
+    plain_film.run()
+    (report,) = plain_film.run(style_scale=2).reports
     assert report == "Reusing 0 of 2 shots (0 of 6 frames); changed in the rest: --style-scale."
 
 
-def test_change_to_and_from_the_footage_names_only_the_style(film):
-    film.run()
+def test_change_to_and_from_the_footage_names_only_the_style(finished_film):
     for shots in [{"at": "4f", "style": "none"}], [{"at": "4f", "seed": 1}]:
-        (report,) = film.run(shots=shots).reports
+        (report,) = finished_film.run(shots=shots).reports
         assert report == "Reusing 1 of 2 shots (3 of 6 frames); changed in the rest: style."
 
 
@@ -74,30 +75,26 @@ def test_painting_that_is_saved_again_costs_its_shot(film):
 
 
 @pytest.mark.parametrize("keywords", [{"loop": True}, {"recolor_style": True}], ids=str)
-def test_first_shot_reaches_the_last_where_it_should(film, keywords):
+def test_first_shot_reaches_the_last_where_it_should(plain_film, keywords):
+    film = plain_film
     film.run(**keywords)
     film.edit("cb")
-    assert film.revise(**keywords).frames == [*range(6)]
+    assert film.run(**keywords).frames == [*range(6)]
 
 
 @pytest.mark.parametrize("typo", [{"style_weight": 3}, {"strength": 0.1, "keep_workspace": False}])
-def test_mistyped_flag_and_interruption_lose_nothing(film, typo):
-    class Interrupter(Recorder):
-        def stage(self, name, done=0, total=0):
-            if name == "joining the chunks":
-                raise Interrupted
-
-    film.run()
+def test_mistyped_flag_and_interruption_lose_nothing(finished_film, typo):
     with pytest.raises(Interrupted):
-        film.run(Interrupter(), **typo)
-    assert not film.revise(strength=0.5).frames
+        finished_film.run(JoinInterrupter(), **typo)
+    assert not finished_film.revise(strength=0.5).frames
 
 
-def test_kept_workspace_sets_the_replaced_shots_aside(film):
+def test_kept_workspace_sets_the_replaced_shots_aside(finished_film):
+    film = finished_film
+
     def list_files(workspace):
         return {file.relative_to(workspace) for file in workspace.rglob("*") if file.is_file()}
 
-    film.run()
     film.edit("ac")
     film.revise()
     assert len([*film.workspace.glob("replaced/frames/*.png")]) == 3
@@ -105,8 +102,8 @@ def test_kept_workspace_sets_the_replaced_shots_aside(film):
     assert list_files(film.workspace) == list_files(film.directory / "fresh.mkv.vidstyle")
 
 
-def test_wrong_command_is_taken_back_without_stylizing(film):
-    film.run()
+def test_wrong_command_is_taken_back_without_stylizing(finished_film):
+    film = finished_film
     approved = read_stack(film.output)
     with pytest.raises(Interrupted):
         film.run(Recorder(stop_after=1), seed=2)
@@ -118,25 +115,21 @@ def test_wrong_command_is_taken_back_without_stylizing(film):
     np.testing.assert_array_equal(read_stack(film.output), approved)
 
 
-def test_only_one_replaced_version_stays(film):
-    class Interrupter(Recorder):
-        def stage(self, name, done=0, total=0):
-            if name == "joining the chunks":
-                raise Interrupted
-
+def test_only_one_replaced_version_stays(plain_film):
+    film = plain_film
     for seed in range(2):
-        film.run(seed=seed, style_weight=0)
+        film.run(seed=seed)
     with pytest.raises(Interrupted):
-        film.run(Interrupter(), seed=2, style_weight=0)
-    film.run(seed=2, style_weight=0)
+        film.run(JoinInterrupter(), seed=2)
+    film.run(seed=2)
     assert len([*film.workspace.rglob("*.png")]) == 12
-    assert not film.run(seed=1, style_weight=0).frames
+    assert not film.run(seed=1).frames
 
 
-def test_kept_workspace_keeps_its_cuts_under_another_detector(film, monkeypatch):
+def test_kept_workspace_keeps_its_cuts_under_another_detector(plain_film, monkeypatch):
     def count_shots(**keywords):
-        film.run(cuts=[], style_weight=0, **keywords)
-        return len(Workspace(film.workspace).read_layout().shots)
+        plain_film.run(cuts=[], **keywords)
+        return len(Workspace(plain_film.workspace).read_layout().shots)
 
     assert count_shots() == 2
     monkeypatch.setattr("vidstyle.pipeline.plan.scans.__version__", "later")
@@ -146,14 +139,17 @@ def test_kept_workspace_keeps_its_cuts_under_another_detector(film, monkeypatch)
 
 
 @pytest.mark.parametrize("codec", ["h264", "hevc"])
-def test_chunks_of_short_shots_join_after_a_new_edit(film, codec):
+def test_chunks_of_short_shots_join_after_a_new_edit(plain_film, codec):
+    film = plain_film
     film.run(codec=codec)
     film.edit("bca")
     assert film.revise(codec=codec).frames == [3, 4, 5]
     assert len(read_stack(film.output)) == 9
 
 
-def test_noisy_shot_does_not_depend_on_its_place(film, monkeypatch):
+def test_noisy_shot_does_not_depend_on_its_place(tmp_path, monkeypatch):
+    """Uses the whole default method, of which nothing may pass from one shot to the next."""
+    film = Film(tmp_path, FAST_KEYWORDS)
     noise = np.random.default_rng(0).normal(0, 6, (9, 32, 48, 3))
     monkeypatch.setitem(SHOTS, "n", [*(SHOTS["b"][0] + noise).clip(0, 255).astype(np.uint8)])
     film.edit("n")
@@ -166,4 +162,4 @@ def test_output_size_counts_for_a_shot_that_borrows_a_painting(film):
     painting = write_png(film.directory / "frame_000004.png", procedural_image(32, 48, 1))
     film.style = []
     film.run(keyframes=[painting], render_size=24, size=36)
-    assert film.revise(keyframes=[painting], render_size=24).frames == [*range(6)]
+    assert film.run(keyframes=[painting], render_size=24).frames == [*range(6)]

@@ -10,7 +10,7 @@ from PIL import Image, ImageDraw
 
 from tests.clips import make_clip
 from tests.costs import measure_cost
-from tests.pipeline.helpers import fast_settings, fast_toml, make_style, write_png
+from tests.pipeline.helpers import CHEAP_KEYWORDS, fast_settings, fast_toml, make_style, write_png
 from tests.scenes import Scene
 from vidstyle import cli
 from vidstyle.config.settings import Settings
@@ -25,7 +25,7 @@ from vidstyle.pipeline.job.preparation import prepare_job
 from vidstyle.pipeline.preview.previews import preview
 from vidstyle.progress import Progress
 
-PRESETS = {"one": fast_settings(), "two": fast_settings(preserve_color=1.0)}
+PRESETS = {"one": fast_settings(), "two": fast_settings(**CHEAP_KEYWORDS, preserve_color=1.0)}
 
 
 @pytest.mark.slow

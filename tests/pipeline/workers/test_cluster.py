@@ -11,7 +11,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from tests.pipeline.helpers import Recorder, fast_keywords, make_style
+from tests.pipeline.helpers import Recorder, cheap_keywords, make_style
 from vidstyle import stylize
 from vidstyle.errors import UsageError
 from vidstyle.pipeline.job.validation import uses_cluster
@@ -93,7 +93,7 @@ def resources(monkeypatch: pytest.MonkeyPatch) -> dict[str, int]:
 def test_worker_reads_an_edited_style_again(tmp_path: Path) -> None:
     photo, style = make_style(tmp_path / "photo.png"), tmp_path / "style.png"
     job = photo, style, tmp_path / "out.png"
-    settings = fast_keywords()
+    settings = cheap_keywords()
     for seed in (1, 2):
         make_style(style, seed)
         result = stylize(*job, **settings, workers=1, overwrite=True).read_bytes()
@@ -106,7 +106,7 @@ def test_head_and_workers_resolve_their_own_device(
     """This process lacks the named GPU."""
     style = make_style(tmp_path / "style.png")
     job = style, style, tmp_path / "out.png"
-    settings = fast_keywords(device="cuda:99")
+    settings = cheap_keywords(device="cuda:99")
     with pytest.raises(UsageError, match="cuda:99 is not available"):
         stylize(*job, **settings, workers=1)
     resources["GPU"] = 1

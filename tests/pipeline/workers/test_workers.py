@@ -14,8 +14,8 @@ import torch
 from tests.pipeline.helpers import (
     Interrupted,
     Recorder,
+    cheap_keywords,
     fast_flags,
-    fast_keywords,
     make_style,
     make_take,
 )
@@ -85,7 +85,7 @@ def test_revision_splits_its_shot_among_all_workers_but_resuming_does_not(tmp_pa
         make_style(tmp_path / "style.png"),
         tmp_path / "out",
     )
-    options = fast_keywords(keyframe_interval=4, cuts=["none", "96f"], workers=2, overwrite=True)
+    options = cheap_keywords(keyframe_interval=4, cuts=["none", "96f"], workers=2, overwrite=True)
 
     def run(**keywords):
         """Runs a job whose workers do nothing, and returns the first frames of their segments."""
@@ -120,7 +120,7 @@ def test_fallback_of_workers_to_the_cpu_is_reported_once(
     monkeypatch.syspath_prepend(tmp_path)
     monkeypatch.setattr(local_workers, "resolve_device", lambda _: torch.device("cpu"))
     job = make_take(tmp_path / "take.mkv", 3), make_style(tmp_path / "style.png"), tmp_path / "out"
-    stylize(*job, **fast_keywords(cuts=["1f", "2f"], device=device), workers=2)
+    stylize(*job, **cheap_keywords(cuts=["1f", "2f"], device=device), workers=2)
     assert [message in text for text in caplog.messages] == [True]
 
 

@@ -5,7 +5,6 @@ The module that imports these tests provides the fixture `kill_worker`.
 
 import time
 from collections.abc import Callable
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +15,7 @@ from tests.pipeline.helpers import (
     FAST_KEYWORDS,
     Interrupted,
     Recorder,
+    cheap_keywords,
     fast_keywords,
     fast_settings,
     make_style,
@@ -60,15 +60,17 @@ def test_failed_submission_is_raised(tmp_path: Path, monkeypatch: pytest.MonkeyP
 
 
 @pytest.mark.slow
-def test_workers_that_have_dinov2_follow_a_head_that_has_not(
+def test_workers_keep_the_render_size_and_follow_a_head_without_dinov2(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     inputs = make_wooden_take(tmp_path / "take.mkv", 2), make_style(tmp_path / "style.png")
-    with_model = read_files(stylize(*inputs, tmp_path / "model", **FAST_KEYWORDS))
+    settings, progress = fast_keywords(render_size=24, strength=0.8), Recorder()
+    with_model = read_files(stylize(*inputs, tmp_path / "model", **settings))
     monkeypatch.setattr("vidstyle.subjects.people._prefer_dinov2", lambda: "hue")
-    with_hue = read_files(stylize(*inputs, tmp_path / "hue", **FAST_KEYWORDS))
-    on_workers = read_files(stylize(*inputs, tmp_path / "out", workers=2, **FAST_KEYWORDS))
-    assert on_workers == with_hue != with_model
+    with_hue = read_files(stylize(*inputs, tmp_path / "hue", **settings))
+    output = stylize(*inputs, tmp_path / "out", workers=2, progress=progress, **settings)
+    assert read_files(output) == with_hue != with_model
+    assert progress.steps == []  # nothing was left to this process
     assert "a worker failed" not in caplog.text
 
 
@@ -76,7 +78,7 @@ def test_workers_that_have_dinov2_follow_a_head_that_has_not(
 def test_workers_share_one_long_take(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     take, style = make_take(tmp_path / "take.mkv", 48), make_style(tmp_path / "style.png")
     job = take, style, tmp_path / "out"
-    settings = fast_keywords(keyframe_interval=8)
+    settings = cheap_keywords(keyframe_interval=8)
     progress = Recorder()
     stylize(*job, **settings, progress=progress, workers=2, keep_workspace=True)
     assert FrameStore(Job.create(*job, fast_settings(**settings)).workspace_directory).load_split(
@@ -88,21 +90,14 @@ def test_workers_share_one_long_take(tmp_path: Path, caplog: pytest.LogCaptureFi
 
 
 @pytest.mark.slow
-def test_workers_stylize_at_the_render_size(tmp_path: Path) -> None:
-    inputs = make_video(tmp_path / "in.mkv"), make_style(tmp_path / "style.png")
-    settings = fast_keywords(render_size=24, strength=0.8)
-    progress = Recorder()
-    parallel = stylize(*inputs, tmp_path / "a", **settings, progress=progress, workers=2)
-    assert progress.steps == []  # nothing was left to this process
-    assert read_files(parallel) == read_files(stylize(*inputs, tmp_path / "b", **settings))
-
-
-@pytest.mark.slow
 def test_workers_encode_all_chunks(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """The second job only encodes. The third finds a damaged frame, which a worker reports."""
-    clip = make_clip(tmp_path / "clip.mp4", 2 * CHUNK_FRAMES + 20, audio="aac")
+    """Two segments share the first chunk.
+
+    The second job only encodes. The third finds a damaged frame, which a worker reports.
+    """
+    clip = make_clip(tmp_path / "clip.mp4", CHUNK_FRAMES + 20, audio="aac")
     job = clip, [], tmp_path / "out.mp4"
     settings = fast_keywords(style_weight=0)
     options: dict[str, Any] = {"workers": 2, "keep_workspace": True, "overwrite": True}
@@ -114,36 +109,37 @@ def test_workers_encode_all_chunks(
         for crf in (20, 30):
             assert stylize(*job, **settings, crf=crf, **options).read_bytes() == expected[crf]
     assert not caplog.messages
-    file = FrameStore(tmp_path / "out.mp4.vidstyle").frame_file(300)
+    file = FrameStore(tmp_path / "out.mp4.vidstyle").frame_file(CHUNK_FRAMES + 10)
     file.write_bytes(b"damaged")
     assert stylize(*job, **settings, crf=20, **options).read_bytes() == expected[20]
     assert f"{file.name} is damaged" in caplog.text
 
 
-@pytest.mark.parametrize("is_resumed", [False, True])
 @pytest.mark.slow
-def test_only_frames_of_an_earlier_run_count_as_resumed(is_resumed: bool, tmp_path: Path) -> None:
-    """The workers finish the batch's second job while the progress still shows the first."""
+def test_only_frames_of_an_earlier_run_count_as_resumed(tmp_path: Path) -> None:
+    """The workers finish the batch's later jobs while the progress still shows the first."""
     (tmp_path / "in").mkdir()
-    _, second = (make_take(tmp_path / "in" / name, 8) for name in ("a.mkv", "b.mkv"))
+    *_, last = (make_take(tmp_path / "in" / f"{name}.mkv", 8) for name in "abc")
     output = tmp_path / "out"
-    open_store = partial(FrameStore, output / "b.mkv.vidstyle")
-    if is_resumed:
-        with pytest.raises(Interrupted):
-            stylize(second, [], output / "b.mkv", style_weight=0, progress=Recorder(stop_after=1))
-    earlier_count = len(open_store().finished_frames())
-    assert bool(earlier_count) == is_resumed
+
+    def count_frames(name: str) -> int:
+        return len(FrameStore(output / f"{name}.mkv.vidstyle").finished_frames())
+
+    with pytest.raises(Interrupted):
+        stylize(last, [], output / "c.mkv", style_weight=0, progress=Recorder(stop_after=1))
+    earlier_count = count_frames("c")
+    assert earlier_count
 
     class SlowRecorder(Recorder):
         def frame(self, index: int, image: Any) -> None:
             super().frame(index, image)
-            while len(self.started) == 1 and len(open_store().finished_frames()) < 8:
+            while len(self.started) == 1 and min(map(count_frames, "bc")) < 8:
                 time.sleep(0.1)
 
     progress = SlowRecorder()
     stylize_batch(tmp_path / "in", [], output, style_weight=0, progress=progress, workers=2)
-    assert progress.started == [(8, 0), (8, earlier_count)]
-    assert len(progress.frames) == 16 - earlier_count
+    assert progress.started == [(8, 0), (8, 0), (8, earlier_count)]
+    assert len(progress.frames) == 24 - earlier_count
 
 
 @pytest.mark.slow

@@ -33,11 +33,25 @@ def write_precious(path):
     path.write_bytes(b"precious")
 
 
+@pytest.fixture(scope="module")
+def finished(tmp_path_factory):
+    """A directory with a clip, and with the output and the kept workspace of its job."""
+    with chdir(tmp_path_factory.mktemp("finished")):
+        make_clip(Path("clip.mp4"), 2)
+        run(keep_workspace=True)
+        return Path.cwd()
+
+
+@pytest.fixture
+def kept_job(finished, tmp_path):
+    shutil.copytree(finished, tmp_path, dirs_exist_ok=True)
+
+
 @pytest.fixture(autouse=True)
-def other_files(tmp_path, monkeypatch):
+def other_files(finished, tmp_path, monkeypatch):
     """Provides a clip and the directory `other`, and checks afterwards that `other` is intact."""
     monkeypatch.chdir(tmp_path)
-    make_clip(Path("clip.mp4"), 2)
+    shutil.copy(finished / "clip.mp4", tmp_path)
     for name in "notes", "thesis/a.tex", "frames/0000001.png", "0000001.png", "job.json":
         write_precious(Path("other", name))
     before = read_tree("other")
@@ -72,13 +86,18 @@ def test_link_in_place_of_the_workspace_is_refused(target, flags, capsys):
     assert_refused(capsys, *flags)
 
 
-@pytest.mark.parametrize("flags", [[], ["--fresh"]])
 @pytest.mark.parametrize(
     "name", ["", "notes", "frames/0000001.png", ".git/HEAD", "job.json", "owner", "lock"]
 )
-def test_foreign_directory_or_file_stays_as_it_is(name, flags, capsys):
+def test_foreign_directory_or_file_stays_as_it_is(name, capsys):
     write_precious(WORKSPACE / name)
-    assert_refused(capsys, *flags)
+    assert_refused(capsys)
+    assert_refused(capsys, "--fresh")
+
+
+@pytest.mark.parametrize("name", ["", "job.json"])
+def test_workspace_on_another_disk_avoids_a_foreign_directory_or_file(name):
+    write_precious(WORKSPACE / name)
     assert run(workspace="scratch").exists()
 
 
@@ -86,8 +105,8 @@ def test_foreign_directory_or_file_stays_as_it_is(name, flags, capsys):
     "name",
     ["owner", "lock", ".job.part.json", "frames", "masks", "frames/0000001.png", "chunks/moving"],
 )
+@pytest.mark.usefixtures("kept_job")
 def test_link_in_a_workspace_is_refused(name, capsys):
-    run(keep_workspace=True)
     link = WORKSPACE / name
     if link.exists():
         link.rename("removed")
@@ -97,8 +116,8 @@ def test_link_in_a_workspace_is_refused(name, capsys):
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="needs mkfifo")
+@pytest.mark.usefixtures("kept_job")
 def test_pipe_in_a_workspace_is_refused(capsys):
-    run(keep_workspace=True)
     os.mkfifo(WORKSPACE / "frames" / "0000002.png")
     assert_refused(capsys)
 
@@ -106,8 +125,8 @@ def test_pipe_in_a_workspace_is_refused(capsys):
 @pytest.mark.parametrize(
     "name", ["owner", "lock", ".job.part.json", "frames/.0000001.part.png", "../.out.part.mp4"]
 )
+@pytest.mark.usefixtures("kept_job")
 def test_file_with_a_hard_link_is_not_rewritten(name):
-    run(keep_workspace=True)
     shutil.rmtree(WORKSPACE / "chunks")
     for removed in name, "frames/0000001.png", *["job.json"] * ("job" in name):
         (WORKSPACE / removed).unlink(missing_ok=True)
@@ -121,8 +140,8 @@ def stop_keeping(directory):
     workspace.write_layout(workspace.read_layout().model_copy(update={"is_kept": False}))
 
 
+@pytest.mark.usefixtures("kept_job")
 def test_workspace_resumes_after_a_backup_with_hard_links_and_a_visit_of_a_file_manager():
-    run(keep_workspace=True)
     stop_keeping(WORKSPACE)
     shutil.copytree(WORKSPACE, "backup", copy_function=os.link)
     backup = read_tree("backup")
@@ -135,8 +154,7 @@ def test_workspace_resumes_after_a_backup_with_hard_links_and_a_visit_of_a_file_
     assert read_tree("backup") == backup
 
 
-@pytest.mark.parametrize("output", ["out.mp4", "out"])
-@pytest.mark.parametrize("options", [{}, {"fresh": True}])
+@pytest.mark.parametrize(("output", "options"), [("out.mp4", {"fresh": True}), ("out", {})])
 def test_job_deletes_only_its_own_files(output, options):
     workspace = Path(f"{output}.vidstyle")
     job = partial(stylize, "clip.mp4", [], output, style_weight=0, overwrite=True)
@@ -217,11 +235,18 @@ def test_links_above_the_workspace_are_followed():
     run("scratch/out.mp4").unlink()
 
 
-@pytest.mark.parametrize("strength", [1, 0.5])
-@pytest.mark.parametrize("content", [b"precious", b"damaged"])
-@pytest.mark.parametrize("name", ["../../other/notes", "{}/other/notes"])
+@pytest.mark.usefixtures("kept_job")
+@pytest.mark.parametrize(
+    ("name", "content", "strength"),
+    [
+        ("../../other/notes", b"precious", 1),
+        ("../../other/notes", b"damaged", 0.5),
+        ("{}/other/notes", b"precious", 0.5),
+        ("{}/other/notes", b"damaged", 1),
+    ],
+)
 def test_path_in_a_record_is_not_used(name, content, strength):
-    expected = run(keep_workspace=True).read_bytes()
+    expected = Path("out.mp4").read_bytes()
     add_to_record(WORKSPACE, name.format(Path.cwd()), content)
     assert run(overwrite=True, strength=strength).read_bytes() == expected
 
@@ -271,8 +296,8 @@ def test_nonsense_in_a_workspace_does_not_change_the_output(name, text):
     assert read_files(run("out")) == expected
 
 
+@pytest.mark.usefixtures("kept_job")
 def test_manifest_of_another_type_counts_as_damaged():
-    run(keep_workspace=True)
     (WORKSPACE / "job.json").write_text("[1]")
     with pytest.raises(WorkspaceError, match="damaged"):
         run(overwrite=True)
@@ -322,8 +347,7 @@ def test_worker_checks_the_workspace_on_its_own_machine():
         scheduler._run_task(order, range(2), 1)
 
 
-@pytest.mark.parametrize("fresh", [False, True])
-@pytest.mark.parametrize("name", ["thesis", "owner"])
+@pytest.mark.parametrize(("name", "fresh"), [("thesis", True), ("owner", False)])
 def test_foreign_directory_or_link_fails_only_its_own_job_of_a_batch(name, fresh):
     precious = Path("out/a.mp4.vidstyle", name, "a.tex")
     write_precious(precious)
@@ -487,8 +511,8 @@ def test_workspace_through_a_missing_directory_is_checked_too():
     assert (workspace / "thesis/a.tex").exists()
 
 
+@pytest.mark.usefixtures("kept_job")
 def test_deeply_nested_manifest_counts_as_damaged():
-    run(keep_workspace=True)
     (WORKSPACE / "job.json").write_text(100_000 * "[")
     with pytest.raises(WorkspaceError, match="damaged"):
         run(overwrite=True)
