@@ -221,24 +221,24 @@ def test_schedule_may_repeat_a_style_beyond_the_limit(film):
     assert len(read_stack(film.output)) == 2
 
 
-def test_loop_keeps_its_last_shot_although_a_cut_is_now_found_at_the_seam(tmp_path, monkeypatch):
-    film, name = Film(tmp_path), "vidstyle.pipeline.plan.fingerprint.closes_loop"
+def test_loop_keeps_its_last_shot_although_a_cut_is_now_found_at_the_seam(plain_film, monkeypatch):
+    film, name = plain_film, "vidstyle.pipeline.plan.fingerprint.closes_loop"
     monkeypatch.setattr(name, lambda source, settings, shot: shot.start > 0)
-    film.run(style_weight=0, loop=True)
+    film.run(loop=True)
     write_as_1_8(film)
     monkeypatch.setattr(name, lambda *_: False)
-    assert not film.run(style_weight=0, loop=True).frames
+    assert not film.run(loop=True).frames
 
 
-def test_conform_discards_frames_of_the_new_edit_that_nobody_has_checked(tmp_path):
+def test_conform_discards_frames_of_the_new_edit_that_nobody_has_checked(plain_film):
     """Such frames, without proofs, stem from `--conform` of 1.9.0."""
-    film = Film(tmp_path)
-    film.run(style_weight=0)
+    film = plain_film
+    film.run()
     approved = {*film.workspace.glob("proofs/*")}
-    film.edit("ac")
+    film.edit("c")
     with pytest.raises(Interrupted):
-        film.run(Recorder(stop_after=3), style_weight=0)
+        film.run(Recorder(stop_after=3))
     for proof in {*film.workspace.glob("proofs/*")} - approved:
         proof.unlink()
-    conform(film.video, film.style, film.output, cuts=film.cuts, style_weight=0)
-    assert film.run(style_weight=0).frames == [3, 4, 5]
+    conform(film.video, film.style, film.output, cuts=film.cuts, **film.settings)
+    assert film.run().frames == [0, 1, 2]
