@@ -7,7 +7,7 @@ import subprocess
 import threading
 import time
 from dataclasses import replace
-from itertools import count
+from itertools import count, pairwise
 from pathlib import Path
 from pkgutil import resolve_name
 from types import SimpleNamespace
@@ -235,7 +235,7 @@ def test_read_error_stops_the_job_and_deletes_nothing(
 ):
     """The empty suffix stands for the listing of a directory."""
     output = tmp_path / "out.mp4"
-    workspace = interrupted(2 * CHUNK - 1, keep_workspace=True)
+    workspace = interrupted(4 * CHUNK - 1, keep_workspace=True)
     before = snapshot(workspace.directory)
 
     def fail_in_workspace(function):
@@ -278,13 +278,19 @@ def test_renumbered_frames_resume_under_their_new_names(output, tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("frame_count", [CHUNK, CHUNK + 1, 3 * CHUNK + 6, LENGTH])
-def test_job_resumes_from_its_last_keyframe(frame_count, inputs, expected, tmp_path):
-    interrupt(inputs, tmp_path / "out.mp4", frame_count)
+def test_job_resumes_from_its_last_keyframe(inputs, expected, tmp_path, monkeypatch):
+    """One job is interrupted at the end, the start and the middle of a chunk, and at its end."""
+    monkeypatch.setattr("vidstyle.pipeline.saving._MAX_PENDING_FRAMES", 0)  # stops at once
+    for done, stop in pairwise([0, CHUNK, CHUNK + 1, 3 * CHUNK + 6, LENGTH]):
+        progress = Recorder(stop - done)
+        with pytest.raises(Interrupted):
+            stylize(*inputs, tmp_path / "out.mp4", progress=progress, **SETTINGS)
+        assert progress.frames == [*range(done, stop)]
+        assert find_start(progress) >= done - 1 - INTERVAL
     progress = Recorder()
     output = stylize(*inputs, tmp_path / "out.mp4", progress=progress, **SETTINGS)
     assert output.read_bytes() == expected
-    assert find_start(progress) >= frame_count - 1 - INTERVAL
+    assert not progress.steps
 
 
 @pytest.mark.slow
