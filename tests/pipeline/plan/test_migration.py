@@ -148,7 +148,7 @@ def test_workspace_of_1_9_gets_its_proofs_from_its_last_command(tmp_path):
 
 @pytest.mark.parametrize("number", LATER_FORMATS)
 @pytest.mark.parametrize("case", ["kept", "interrupted"])
-def test_format_2_keeps_its_cuts_under_another_detector(case, number, tmp_path, monkeypatch):
+def test_workspace_keeps_its_cuts_under_another_detector(case, number, tmp_path, monkeypatch):
     workspace = unpack(case, tmp_path, number)
     monkeypatch.setattr("vidstyle.shots.cuts._explain_cut", lambda *_: "all is a cut")
     with pytest.raises(Interrupted):

@@ -26,7 +26,7 @@ CASES = {
     },
 }
 """Name of a workspace → its further arguments."""
-FORMATS = {"1.7.0": 1, "1.8.0": 2, "1.9.0": "2-with-edit"}
+FORMATS = {"1.7.0": 1, "1.8.0": 2, "1.9.0": "2-with-edit", "1.10.0": 3}
 """Each release → its format."""
 
 
