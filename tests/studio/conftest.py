@@ -2,29 +2,56 @@
 
 import gc
 import shutil
+from functools import partial
 
 import pytest
 
 from tests.pipeline.helpers import fast_keywords
+from tests.stylizer.helpers import SKIPPED_STAGES
 from vidstyle.config.loading import is_built_in, preset_values
 
 FAST_SETTINGS = fast_keywords(working_size=128)  # halves the sides of the larger clips
 
 
-@pytest.fixture
-def fast_settings(monkeypatch):
-    """Uses a small working size, few iterations and shallow layers."""
+def replace_presets(monkeypatch, values):
     monkeypatch.setattr(
         "vidstyle.config.parsing.preset_values",
-        lambda file: FAST_SETTINGS if is_built_in(file) else preset_values(file),
+        lambda file: values if is_built_in(file) else preset_values(file),
     )
 
 
 @pytest.fixture
-def chromium():
-    """The path of the browser."""
+def fast_settings(monkeypatch):
+    """Uses a small working size, few iterations and shallow layers, and skips the costly stages."""
+    replace_presets(monkeypatch, FAST_SETTINGS | SKIPPED_STAGES | {"patches": False})
+
+
+@pytest.fixture
+def all_stages(fast_settings, monkeypatch):
+    """Restores the stages that `fast_settings` skips, for a test that measures the stylization."""
+    replace_presets(monkeypatch, FAST_SETTINGS)
+
+
+@pytest.fixture(scope="module")
+def launch_chromium():
+    """A function that starts a browser."""
+    sync_api = pytest.importorskip("playwright.sync_api")
     path = shutil.which("chromium") or shutil.which("google-chrome")
-    return path or pytest.skip("Chromium is not installed")
+    if not path:
+        pytest.skip("Chromium is not installed")
+    with sync_api.sync_playwright() as playwright:
+        yield partial(playwright.chromium.launch, executable_path=path)
+
+
+@pytest.fixture(scope="module")
+def browser(launch_chromium):
+    with launch_chromium() as browser:
+        yield browser
+
+
+@pytest.fixture
+def expect():
+    return pytest.importorskip("playwright.sync_api").expect
 
 
 @pytest.fixture
@@ -48,9 +75,8 @@ def server(request, tmp_path, monkeypatch):
 
 
 @pytest.fixture
-def open_tab(chromium, server):
+def open_tab(browser, server):
     """A function that shows the studio in a new tab. No request may leave the local address."""
-    sync_api = pytest.importorskip("playwright.sync_api")
     address, _ = server
     requested_urls = []
 
@@ -62,10 +88,9 @@ def open_tab(chromium, server):
         tab.goto(address)
         return tab
 
-    with sync_api.sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=chromium)
-        yield open_tab
-        browser.close()
+    yield open_tab
+    for context in browser.contexts:
+        context.close()
     network_urls = [url for url in requested_urls if url.startswith(("http", "ws"))]
     assert network_urls
     assert all(address in url for url in network_urls)
@@ -80,5 +105,6 @@ def browser_tab(open_tab, server):
 
 @pytest.fixture
 def no_previews(monkeypatch):
-    """Saves the time of previews in a test that looks only at the controls."""
+    """Saves the time of previews and thumbnails in a test that does not look at them."""
     monkeypatch.setattr("vidstyle.studio.tasks.FramePreview.run", lambda _: None)
+    monkeypatch.setattr("vidstyle.studio.survey.Survey._render_thumbnails", lambda _: None)

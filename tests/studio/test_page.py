@@ -1,4 +1,4 @@
-"""Tests of the studio's results, messages, keyboard focus, and strip of styles on a phone."""
+"""Tests of the studio's results, messages and keyboard focus."""
 
 import sys
 import threading
@@ -12,7 +12,6 @@ pytest.importorskip("gradio")
 from tests.clips import make_clip
 from tests.studio.helpers import (
     close_toast,
-    open_video,
     properties_of,
     run_job,
     shut_down,
@@ -30,11 +29,6 @@ pytestmark = [
     pytest.mark.usefixtures("fast_settings"),
     pytest.mark.filterwarnings("ignore"),  # from Gradio
 ]
-
-
-@pytest.fixture
-def expect():
-    return pytest.importorskip("playwright.sync_api").expect
 
 
 @pytest.mark.usefixtures("no_previews")
@@ -65,7 +59,9 @@ def test_results_are_marked_named_apart_and_listed_after_a_restart(tmp_path, mon
     assert listed.index(">a&amp;b.starry-night.2.mp4<") < listed.index(">a&amp;b.starry-night.mp4<")
 
 
-def test_earlier_result_is_downloaded_before_an_input_is_open(server, open_tab, tmp_path):
+def test_page_without_an_input_offers_earlier_results_and_refuses_an_mp3(
+    server, open_tab, tmp_path
+):
     file = tmp_path / ".cache" / "uploads" / "upload" / "result-1" / "a #1 & 100%.mp4"
     file.parent.mkdir(parents=True)
     server[1].results = [make_clip(tmp_path / "a.mp4", 2).rename(file)]
@@ -74,6 +70,15 @@ def test_earlier_result_is_downloaded_before_an_input_is_open(server, open_tab, 
         tab.click("#results a")
     assert download.value.path().read_bytes() == file.read_bytes()
     assert download.value.suggested_filename == file.name
+
+    with av.open(tmp_path / "song.mp3", "w") as container:
+        stream = container.add_stream("mp3", 44100, layout="mono")
+        silence = av.AudioFrame.from_ndarray(np.zeros((1, 44100), np.int16), layout="mono")
+        silence.sample_rate = 44100
+        container.mux([*stream.encode(silence), *stream.encode()])
+    for zone in "#open", "#add-styles":
+        tab.set_input_files(f"{zone} input", tmp_path / "song.mp3")
+        assert close_toast(tab).startswith("song.mp3 is an audio file without a picture")
 
 
 @pytest.mark.parametrize(
@@ -99,29 +104,6 @@ def test_warning_about_audio_has_no_advice_for_the_command(tmp_path):
     shut_down(studio)
     assert "encoded again" in status
     assert "write .mkv" not in status
-
-
-def test_mp3_is_called_a_file_without_a_picture(browser_tab, tmp_path):
-    tab, _ = browser_tab
-    with av.open(tmp_path / "song.mp3", "w") as container:
-        stream = container.add_stream("mp3", 44100, layout="mono")
-        silence = av.AudioFrame.from_ndarray(np.zeros((1, 44100), np.int16), layout="mono")
-        silence.sample_rate = 44100
-        container.mux([*stream.encode(silence), *stream.encode()])
-    for zone in "#open", "#add-styles":
-        tab.set_input_files(f"{zone} input", tmp_path / "song.mp3")
-        assert close_toast(tab).startswith("song.mp3 is an audio file without a picture")
-
-
-@pytest.mark.usefixtures("no_previews")
-def test_last_style_stays_in_view_when_tapped_on_a_phone(browser_tab, tmp_path, expect):
-    tab, _ = browser_tab
-    tab.set_viewport_size({"width": 390, "height": 664})
-    open_video(tab, make_clip(tmp_path / "clip.mp4", 2))
-    tab.click("#styles label:last-of-type")
-    wait_for_command(tab, "auvers.jpg")
-    expect(tab.locator("#styles label:last-of-type")).to_be_in_viewport(ratio=0.9)
-    assert tab.locator("#styles .wrap:has(label)").bounding_box()["x"] >= 0
 
 
 @pytest.mark.usefixtures("no_previews")

@@ -76,6 +76,7 @@ def test_one_shot_and_a_photo_have_no_strip(film, tmp_path):
         assert not film.parameters.job.settings.shots
 
 
+@pytest.mark.usefixtures("all_stages")
 def test_shot_gets_its_own_look_and_returns_to_the_films(film):
     before, style = list_thumbnails(film), film.available_styles[1]
     film.choose_shot(3)
@@ -116,6 +117,7 @@ def test_only_changed_shots_are_estimated_and_stylized(film, monkeypatch):
     assert len(read_frames(film.result)) == 12
 
 
+@pytest.mark.usefixtures("all_stages", "no_previews")
 def test_range_shows_a_filmed_shot_and_ignores_the_looks_outside(film):
     for number in 1, 2:
         film.choose_shot(number)
@@ -128,6 +130,7 @@ def test_range_shows_a_filmed_shot_and_ignores_the_looks_outside(film):
     assert ["finished" in label for label in list_labels(film)] == [False, True, True]
 
 
+@pytest.mark.usefixtures("no_previews")
 def test_saved_file_gives_the_same_job_to_the_command_and_the_page(film, tmp_path, monkeypatch):
     film.update(style_scale=2.0)
     film.choose_shot(1)
@@ -146,6 +149,7 @@ def test_saved_file_gives_the_same_job_to_the_command_and_the_page(film, tmp_pat
     assert film.parameters.job == job
 
 
+@pytest.mark.usefixtures("no_previews")
 def test_loaded_file_reaches_no_file_of_the_server(film, tmp_path):
     secret = tmp_path / "<b>secret.png"
     cv2.imwrite(str(tmp_path / "secret.png"), moving(1))
@@ -159,6 +163,7 @@ def test_loaded_file_reaches_no_file_of_the_server(film, tmp_path):
     assert [*film.parameters.looks.values()] == [{"strength": 0.5}]
 
 
+@pytest.mark.usefixtures("no_previews")
 def test_missing_style_goes_to_its_shot_when_it_is_added(film, tmp_path):
     styles = film.parameters.styles
     text = "[[shots]]\nat = 0\nstyle = 'art/mine!.png'\n[[shots]]\nat = '9f'\nstyle = 'auvers.jpg'"
@@ -186,6 +191,7 @@ def list_styles(studio):
     return [studio.parameters.looks.get(x, {}).get("styles") for x in studio.parameters.shots]
 
 
+@pytest.mark.usefixtures("no_previews")
 def test_missing_style_is_saved_and_awaited_and_any_upload_takes_its_place(film, tmp_path):
     load(film, tmp_path, "[[shots]]\nat = '5f'\nstyle = 'art/gone.png'")
     for text in "strength = 0.5", "shots = []":
@@ -203,6 +209,7 @@ def test_missing_style_is_saved_and_awaited_and_any_upload_takes_its_place(film,
 
 
 @pytest.mark.parametrize("order", [(1, 2), (2, 1)])
+@pytest.mark.usefixtures("no_previews")
 def test_two_uploads_of_one_name_are_told_apart(film, tmp_path, order):
     for number in order:
         film.choose_shot(number)
@@ -218,6 +225,7 @@ def test_two_uploads_of_one_name_are_told_apart(film, tmp_path, order):
     assert list_styles(film) == expected
 
 
+@pytest.mark.usefixtures("all_stages", "no_previews")
 def test_film_with_a_selection_and_looks_for_shots_is_finished(film, tmp_path, monkeypatch):
     replace_models(monkeypatch)
     images = [draw("ann", scene=scene) for scene in range(3) for _ in range(3)]
@@ -241,9 +249,10 @@ def test_film_with_a_selection_and_looks_for_shots_is_finished(film, tmp_path, m
     assert changes[2] > 3 * changes[1]
 
 
-@pytest.mark.parametrize(
-    "text",
-    [
+@pytest.mark.usefixtures("no_previews")
+def test_invalid_file_changes_nothing(film, tmp_path):
+    before = film.parameters
+    for text in (
         "no toml",
         "shots = 3",
         "shots = [3]",
@@ -251,15 +260,13 @@ def test_film_with_a_selection_and_looks_for_shots_is_finished(film, tmp_path, m
         "[[shots]]\nstyle = 'none'",
         "[[shots]]\nat = '99f'",
         "[[shots]]\nat = '0f'\n[[shots]]\nat = '1f'",
-    ],
-)
-def test_invalid_file_changes_nothing(film, tmp_path, text):
-    before = film.parameters
-    with pytest.raises(UsageError):
-        load(film, tmp_path, text)
-    assert film.parameters is before
+    ):
+        with pytest.raises(UsageError):
+            load(film, tmp_path, text)
+        assert film.parameters is before, text
 
 
+@pytest.mark.usefixtures("no_previews")
 def test_shot_keeps_the_selections_own_style(film):
     shut_down(film)
     film.previews = {}  # so that no preview searches for people
@@ -273,6 +280,7 @@ def test_shot_keeps_the_selections_own_style(film):
         film.update(edits_shot=True, blend_styles=True, styles=[own, other])
 
 
+@pytest.mark.usefixtures("no_previews")
 def test_no_thumbnail_is_rendered_after_stop(film, monkeypatch):
     monkeypatch.setattr(
         "vidstyle.studio.tasks.VideoJob.run", lambda job: wait_until(lambda: job.is_cancelled)
@@ -307,9 +315,8 @@ def test_looks_are_set_saved_and_loaded_in_chromium(browser_tab, tmp_path):
 
 
 @pytest.fixture
-def film_tab(browser_tab, tmp_path, monkeypatch, no_previews):
+def film_tab(browser_tab, tmp_path, no_previews):
     """A tab with a film of three shots, of which the first is chosen, and its studio."""
-    monkeypatch.setattr(Survey, "_render_thumbnails", lambda _: None)
     tab, _ = browser_tab
     open_video(tab, make_film(tmp_path / "film.mp4", 3))
     tab.click("[aria-label='Shot 1']")
@@ -317,7 +324,9 @@ def film_tab(browser_tab, tmp_path, monkeypatch, no_previews):
     return browser_tab
 
 
-def test_late_value_of_a_slider_stays_with_its_shot(film_tab, monkeypatch):
+def test_late_value_of_a_slider_stays_with_its_shot_and_a_drag_sends_few_values(
+    film_tab, monkeypatch
+):
     tab, studio = film_tab
     update = studio.update
     monkeypatch.setattr(studio, "update", lambda **fields: time.sleep(0.4) or update(**fields))
@@ -331,10 +340,7 @@ def test_late_value_of_a_slider_stays_with_its_shot(film_tab, monkeypatch):
         studio.parameters.shots[0]: {"style_weight": pytest.approx(1.3)}
     }
 
-
-def test_dragged_slider_sends_few_values_and_its_last(film_tab, monkeypatch):
-    tab, studio = film_tab
-    monkeypatch.setattr(studio, "update", update := Mock(wraps=studio.update))
+    monkeypatch.setattr(studio, "update", spy := Mock(wraps=update))
     tab.locator("#style-weight [type=range]").scroll_into_view_if_needed()
     box = tab.locator("#style-weight [type=range]").bounding_box()
     tab.mouse.move(box["x"] + 20, y := box["y"] + box["height"] / 2)
@@ -342,56 +348,53 @@ def test_dragged_slider_sends_few_values_and_its_last(film_tab, monkeypatch):
     tab.mouse.move(box["x"] + box["width"] + 5, y, steps=60)
     tab.mouse.up()
     wait_until(lambda: studio.parameters.displayed.style_weight == 10, 30)
-    assert update.call_count < 40
+    assert spy.call_count < 40
 
 
-def test_shots_own_style_survives_a_click_and_scrolls_into_view_on_a_phone(film_tab):
-    expect = pytest.importorskip("playwright.sync_api").expect
+def test_chosen_shot_is_named_while_selecting_and_keeps_its_style_in_view(
+    film_tab, expect, subtests
+):
     tab, studio = film_tab
-    tab.set_viewport_size({"width": 390, "height": 900})
-    first, last = (tab.locator(f"#styles label:{end}-of-type") for end in ("first", "last"))
-    last.click()
-    tab.wait_for_selector("[aria-label='Shot 1, own look']")
-    last.click()
-    for number, label in (2, first), (1, last):
-        tab.click(f"[aria-label^='Shot {number}']")
-        tab.wait_for_selector(f"[aria-label^='Shot {number}'][aria-pressed=true]")
-        expect(label).to_contain_class("selected")
-        expect(label).to_be_in_viewport(ratio=0.9)
-    assert list_styles(studio) == [studio.available_styles[-1:], None, None]
-
-
-def test_chosen_shot_is_shown_while_selecting_and_tab_closes_the_lists(film_tab):
-    expect = pytest.importorskip("playwright.sync_api").expect
-    tab, _ = film_tab
-    tab.focus("#preset input")
-    for name in "preset", "size":
-        expect(tab.locator(f"#{name} [role=listbox]")).to_be_visible()
-        tab.keyboard.press("Tab")
-        expect(tab.locator(f"#{name} [role=listbox]")).to_be_hidden()
-    tab.click("#select")
-    tab.wait_for_selector("#brush img")
-    expect(tab.locator("#shots p")).to_contain_text("only shot 1 of 3")
+    with subtests.test("Tab closes the lists"):
+        tab.focus("#preset input")
+        for name in "preset", "size":
+            expect(tab.locator(f"#{name} [role=listbox]")).to_be_visible()
+            tab.keyboard.press("Tab")
+            expect(tab.locator(f"#{name} [role=listbox]")).to_be_hidden()
+    with subtests.test("own style survives a click, and scrolls into view on a phone"):
+        tab.set_viewport_size({"width": 390, "height": 900})
+        first, last = (tab.locator(f"#styles label:{end}-of-type") for end in ("first", "last"))
+        last.click()
+        tab.wait_for_selector("[aria-label='Shot 1, own look']")
+        last.click()
+        for number, label in (2, first), (1, last):
+            tab.click(f"[aria-label^='Shot {number}']")
+            tab.wait_for_selector(f"[aria-label^='Shot {number}'][aria-pressed=true]")
+            expect(label).to_contain_class("selected")
+            expect(label).to_be_in_viewport(ratio=0.9)
+        assert list_styles(studio) == [studio.available_styles[-1:], None, None]
+    with subtests.test("selecting"):
+        tab.click("#select")
+        tab.wait_for_selector("#brush img")
+        expect(tab.locator("#shots p")).to_contain_text("only shot 1 of 3")
 
 
 @pytest.mark.usefixtures("no_previews")
-@pytest.mark.parametrize("width", [1366, 390])
-def test_hundred_shots_work_by_keyboard(width, browser_tab, tmp_path, monkeypatch):
-    expect = pytest.importorskip("playwright.sync_api").expect
-    monkeypatch.setattr(Survey, "_render_thumbnails", lambda _: None)
+def test_hundred_shots_work_by_keyboard(browser_tab, tmp_path, expect):
     tab, studio = browser_tab
-    tab.set_viewport_size({"width": width, "height": 664})
     open_video(tab, make_film(tmp_path / "film.mp4", 100))
-    tab.focus("[aria-label='Whole film']")
-    for key in "End", "ArrowLeft", "Enter":
-        tab.keyboard.press(key)
-    chosen = tab.locator("[aria-label='Shot 99'][aria-pressed=true]")
-    expect(chosen).to_be_focused(timeout=60_000)
-    expect(chosen).to_be_in_viewport(ratio=1)
-    assert studio.parameters.frame // 4 == 98
-    assert tab.evaluate("document.documentElement.scrollWidth") <= width
-    tab.keyboard.press("Tab")
-    expect(tab.locator("#as-filmed")).to_be_focused()
-    tab.keyboard.press("Enter")
-    expect(tab.locator("[aria-label='Shot 99, as filmed']")).to_be_in_viewport(ratio=1)
-    expect(tab.locator("#reset-look")).to_be_focused()
+    for width, number in (1366, 99), (390, 98):
+        tab.set_viewport_size({"width": width, "height": 664})
+        tab.focus("[aria-label='Whole film']")
+        for key in "End", *["ArrowLeft"] * (100 - number), "Enter":
+            tab.keyboard.press(key)
+        chosen = tab.locator(f"[aria-label='Shot {number}'][aria-pressed=true]")
+        expect(chosen).to_be_focused(timeout=60_000)
+        expect(chosen).to_be_in_viewport(ratio=1)
+        assert studio.parameters.frame // 4 == number - 1
+        assert tab.evaluate("document.documentElement.scrollWidth") <= width
+        tab.keyboard.press("Tab")
+        expect(tab.locator("#as-filmed")).to_be_focused()
+        tab.keyboard.press("Enter")
+        expect(tab.locator(f"[aria-label='Shot {number}, as filmed']")).to_be_in_viewport(ratio=1)
+        expect(tab.locator("#reset-look")).to_be_focused()

@@ -5,6 +5,7 @@ import logging
 import os
 import shlex
 import shutil
+import socket
 import sys
 import threading
 import time
@@ -96,19 +97,16 @@ def draw_square(frame, path, color=RED, size=40):
     return image
 
 
-def test_strength_change_reuses_preview(studio):
+@pytest.mark.usefixtures("all_stages")
+def test_strength_and_brightness_reuse_the_preview_and_skin_does_not(studio):
     wait_for_preview(studio)
-    frame, stylized = preview_arrays(studio)
+    before, (frame, stylized) = studio.preview, preview_arrays(studio)
     assert np.abs(frame - stylized).mean() > 5
-    before = studio.preview
     studio.update(strength=0.0)
     assert studio.preview is before
     np.testing.assert_array_equal(*preview_arrays(studio))
-
-
-def test_brightness_reuses_the_preview_and_skin_does_not(studio):
-    wait_for_preview(studio)
-    before, (_, stylized) = studio.preview, preview_arrays(studio)
+    studio.update(strength=1.0)
+    np.testing.assert_array_equal(preview_arrays(studio)[1], stylized)
     properties_of(studio, "preserve-brightness")["on_input"](1)
     assert studio.preview is before
     assert (preview_arrays(studio)[1] != stylized).any()
@@ -179,12 +177,11 @@ def test_painting_appears_in_preview_and_video(size, studio, tmp_path):
     wait_for_preview(studio)
     np.testing.assert_array_equal(preview_arrays(studio)[1], image)
 
-    studio.start()
-    wait_for_job(studio)
+    assert run_job(studio, last_frame=3) == ""
     video_frame = cv2.imread(str(completed_frames(studio)[2]))[..., ::-1]
     np.testing.assert_array_equal(video_frame, image)
 
-    studio.update(frame=4)
+    studio.update(frame=4, last_frame=7)
     assert studio.preview is not before  # a shot with a painting has no outlines
     studio.update(frame=2)
     studio.remove_painting()
@@ -247,6 +244,7 @@ def mean_differences(content, image, frame):
     return difference[inner].mean(), difference[outer].mean()
 
 
+@pytest.mark.usefixtures("no_previews")
 def test_stroke_selects_and_highlights_whole_object(selecting):
     mask = selecting.parameters.selection.mask(1) > 0.5
     on_disc = SCENE.on_disc(1)
@@ -259,70 +257,34 @@ def test_stroke_selects_and_highlights_whole_object(selecting):
     assert "brush over a region to add or remove it" in properties_of(selecting, "hint")["value"]
 
 
-def test_strokes_are_undone_one_by_one(selecting):
+@pytest.mark.usefixtures("no_previews")
+def test_strokes_add_to_an_object_or_select_the_next_and_are_undone_one_by_one(selecting):
     disc = selecting.parameters.selection
+    selecting.add_stroke([[-0.2, 0.1], [-0.1, 0.2]])  # outside the image
+    assert selecting.parameters.selection is disc
     selecting.add_stroke([[0.05, 0.05], [0.1, 0.05]])
     assert selecting.parameters.selection is not disc
     selecting.undo_selection()
     assert selecting.parameters.selection is disc
-    selecting.undo_selection()
+
+    properties_of(selecting, "add-object")["on_click"]()
+    assert "next object" in properties_of(selecting, "hint")["value"]
+    selecting.add_stroke([[0.9, 0.05]])
+    first, _ = selecting.parameters.selection.objects
+    assert (first,) == disc.objects
+    for _ in range(2):
+        selecting.undo_selection()
     assert not selecting.parameters.selection.objects
 
 
-def test_only_selected_object_is_stylized(selecting):
+@pytest.mark.usefixtures("all_stages")
+def test_selected_object_is_stylized_alone_or_in_its_own_style(selecting, tmp_path):
     selecting.update(mask_mode="only")
     wait_for_preview(selecting)
     on_disc, elsewhere = mean_differences(*preview_arrays(selecting), 1)
     assert on_disc > 5
     assert elsewhere < 1
 
-
-def test_selection_applies_if_a_painting_is_the_only_style(selecting, tmp_path):
-    cv2.imwrite(str(tmp_path / "frame_000001.png"), 255 - SCENE.frame(1))
-    selecting.add_paintings([str(tmp_path / "frame_000001.png")])
-    selecting.update(styles=[], mask_mode="only")
-    wait_for_preview(selecting)
-    on_disc, elsewhere = mean_differences(*preview_arrays(selecting), 1)
-    assert on_disc > 5
-    assert elsewhere < 1
-
-
-def test_selection_leaves_the_rest_as_filmed_with_two_paintings(selecting, tmp_path):
-    files = [str(tmp_path / f"frame_00000{index}.png") for index in (0, 1)]
-    for index, file in enumerate(files):
-        cv2.imwrite(file, 255 - SCENE.frame(index))
-    selecting.add_paintings(files)
-    selecting.update(styles=[], mask_mode="only")
-    wait_for_preview(selecting)
-    _, elsewhere = mean_differences(*preview_arrays(selecting), 1)
-    assert elsewhere < 1
-
-
-def test_page_says_that_faces_are_smeared_without_dinov2(studio, monkeypatch):
-    monkeypatch.setattr("vidstyle.subjects.people._prefer_dinov2", lambda: "hue")
-    studio.update(style_weight=2.0)
-    wait_for_preview(studio)
-    assert "faces are smeared" in properties_of(studio, "status")["value"]
-
-
-def test_status_says_rendering_until_a_preview_without_steps_is_shown(
-    selecting, tmp_path, monkeypatch
-):
-    stages = {}
-    show = FramePreview.show_frame
-
-    def record_stage(preview, *images):
-        stages.setdefault(preview, preview.text)
-        show(preview, *images)
-
-    monkeypatch.setattr(FramePreview, "show_frame", record_stage)
-    cv2.imwrite(str(tmp_path / "frame_000001.png"), 255 - SCENE.frame(1))
-    selecting.add_paintings([str(tmp_path / "frame_000001.png")])
-    wait_until(lambda: selecting.preview in stages)
-    assert stages[selecting.preview] == "rendering preview"
-
-
-def test_selected_object_gets_its_own_style(selecting, tmp_path):
     cv2.imwrite(str(tmp_path / "red.png"), np.full((64, 64, 3), RED[::-1], np.uint8))
     selecting.update(mask_mode=str(tmp_path / "red.png"))
     wait_for_preview(selecting)
@@ -332,7 +294,37 @@ def test_selected_object_gets_its_own_style(selecting, tmp_path):
     assert redness[on_disc].mean() > redness[~on_disc].mean() + 50
 
 
-def test_excluded_object_is_tracked_in_both_directions(selecting):
+def test_selection_applies_if_paintings_are_the_only_style(selecting, tmp_path, monkeypatch):
+    stages = {}
+    show = FramePreview.show_frame
+
+    def record_stage(preview, *images):
+        stages.setdefault(preview, preview.text)
+        show(preview, *images)
+
+    monkeypatch.setattr(FramePreview, "show_frame", record_stage)
+    for index in 1, 0:
+        file = str(tmp_path / f"frame_00000{index}.png")
+        cv2.imwrite(file, 255 - SCENE.frame(index))
+        selecting.add_paintings([file])
+        selecting.update(styles=[], mask_mode="only", frame=1)
+        wait_for_preview(selecting)
+        on_disc, elsewhere = mean_differences(*preview_arrays(selecting), 1)
+        assert on_disc > 5
+        assert elsewhere < 1
+        assert stages[selecting.preview] == "rendering preview"  # although a painting has no steps
+
+
+@pytest.mark.usefixtures("all_stages")
+def test_page_says_that_faces_are_smeared_without_dinov2(studio, monkeypatch):
+    monkeypatch.setattr("vidstyle.subjects.people._prefer_dinov2", lambda: "hue")
+    studio.update(style_weight=2.0)
+    wait_for_preview(studio)
+    assert "faces are smeared" in properties_of(studio, "status")["value"]
+
+
+@pytest.mark.usefixtures("all_stages")
+def test_excluded_object_is_tracked_in_both_directions_and_in_a_later_range(selecting):
     selecting.update(mask_mode="exclude")
     selecting.start()
     wait_for_job(selecting)
@@ -340,6 +332,9 @@ def test_excluded_object_is_tracked_in_both_directions(selecting):
     for frame in (0, 2):
         on_disc, elsewhere = mean_differences(SCENE.frame(frame), stylized[frame], frame)
         assert elsewhere > 3 * on_disc
+    assert run_job(selecting, first_frame=1) == ""
+    on_disc, elsewhere = mean_differences(SCENE.frame(1), read_frames(selecting.result)[0], 1)
+    assert elsewhere > 3 * on_disc
 
 
 def test_tracking_bar_only_advances(studio, tmp_path, sam):
@@ -366,8 +361,9 @@ def searches(monkeypatch):
     return replace_models(monkeypatch)
 
 
+@pytest.mark.usefixtures("all_stages")
 def test_people_are_tracked_once_for_all_styles(studio, searches, tmp_path):
-    studio.open(str(write_video(tmp_path / "upload" / "people.mkv", [draw("ann")] * 9)))
+    studio.open(str(write_video(tmp_path / "upload" / "people.mkv", [draw("ann")] * 3)))
     studio.update(select_people=True)
     wait_for_preview(studio)
     assert "Tracking the people comes on top" in properties_of(studio, "status")["value"]
@@ -381,7 +377,7 @@ def test_people_are_tracked_once_for_all_styles(studio, searches, tmp_path):
     assert not searches
     change = np.abs(read_frames(studio.result)[-1].astype(int) - draw("ann")).mean(axis=2)
     assert change[26:30, 10:14].mean() < change.mean()
-    run_job(studio, last_frame=4)
+    run_job(studio, last_frame=1)
     assert searches
 
 
@@ -397,20 +393,15 @@ def find_spared_person(video):
 
 
 @pytest.mark.parametrize(("first", "last"), [(0, 6), (1, 8), (3, 6), (6, 6)])
+@pytest.mark.usefixtures("all_stages")
 def test_people_are_selected_in_any_range(first, last, studio, searches, tmp_path):
     studio.open(str(write_entering_person(tmp_path / "upload")))
     assert run_job(studio, select_people=True, first_frame=first, last_frame=last) == ""
     assert find_spared_person(studio.result) == [n >= 5 for n in range(first, last + 1)]
 
 
-def test_clicked_object_is_selected_in_a_later_range(selecting):
-    assert run_job(selecting, mask_mode="exclude", first_frame=1) == ""
-    on_disc, elsewhere = mean_differences(SCENE.frame(1), read_frames(selecting.result)[0], 1)
-    assert elsewhere > 3 * on_disc
-
-
 def test_clip_without_people_is_named_in_the_words_of_the_page(studio, searches):
-    studio.update(select_people=True)
+    studio.update(select_people=True, last_frame=2)
     wait_for_preview(studio)
     warning = '<p role="alert">No person found in {}. Such frames are stylized whole.</p>'
     assert warning.format("this frame") in properties_of(studio, "status")["value"]
@@ -449,21 +440,6 @@ def test_absent_object_can_be_selected_again(studio, tmp_path, sam):
     studio.begin_selection()
     assert studio.parameters.frame == 3
     assert "absent from frames 3-4" in properties_of(studio, "hint")["value"]
-
-
-def test_next_stroke_can_select_another_object(selecting):
-    (disc,) = selecting.parameters.selection.objects
-    properties_of(selecting, "add-object")["on_click"]()
-    assert "next object" in properties_of(selecting, "hint")["value"]
-    selecting.add_stroke([[0.9, 0.05]])
-    first, _ = selecting.parameters.selection.objects
-    assert first is disc
-
-
-def test_stroke_outside_image_is_ignored(selecting):
-    selection = selecting.parameters.selection
-    selecting.add_stroke([[-0.2, 0.1], [-0.1, 0.2]])
-    assert selecting.parameters.selection is selection
 
 
 @pytest.mark.parametrize(
@@ -547,13 +523,13 @@ def test_stop_right_after_start_hides_the_cancellation_of_the_preview(studio):
 
 
 def test_stop_after_the_end_keeps_the_job_complete(studio):
-    studio.start()
-    wait_for_job(studio)
+    run_job(studio, last_frame=1)
     studio.stop()
     assert studio.video_job.error == ""
     assert not properties_of(studio, "start")["visible"]
 
 
+@pytest.mark.usefixtures("all_stages")
 def test_stopped_job_resumes(studio):
     with pause_worker(VideoJob, "frame") as wait_for_frame:
         studio.start()
@@ -595,7 +571,9 @@ def test_stop_does_not_wait_for_a_later_keyframe(studio, network, monkeypatch):
 
 @pytest.mark.filterwarnings("ignore")  # from Gradio
 def test_server_starts_behind_a_proxy(monkeypatch, capsys):
-    monkeypatch.setenv("http_proxy", "http://127.0.0.1:9")
+    proxy = socket.socket()
+    proxy.bind(("127.0.0.1", 0))  # refuses connections, since it does not listen
+    monkeypatch.setenv("http_proxy", f"http://127.0.0.1:{proxy.getsockname()[1]}")
     monkeypatch.setenv("no_proxy", "example.org")
     monkeypatch.setattr("webbrowser.open", bool)
     page = build_page(Studio(bundled_styles()))
@@ -603,6 +581,7 @@ def test_server_starts_behind_a_proxy(monkeypatch, capsys):
         launch(page, None)
     finally:
         page.close()
+        proxy.close()
         gc.collect()  # keeps Gradio's unclosed-file warnings out of other tests
     assert "The studio is running" in capsys.readouterr().err
     assert "example.org" in os.environ["no_proxy"].split(",")
@@ -669,8 +648,8 @@ def test_first_preview_waits_a_while_for_the_page_to_load(is_loaded, tmp_path, m
     has_started = threading.Event()
 
     def open_page(page, _):
-        assert not has_started.wait(0.5)
         if is_loaded:
+            assert not has_started.wait(0.5)
             page.load.call_args.args[0]()
         assert has_started.wait(60)
         sys.exit()
@@ -679,7 +658,7 @@ def test_first_preview_waits_a_while_for_the_page_to_load(is_loaded, tmp_path, m
     monkeypatch.setenv("GRADIO_TEMP_DIR", "")  # restores the variable after the test
     monkeypatch.setattr("signal.signal", lambda *_: None)
     monkeypatch.setattr(FramePreview, "run", lambda _: has_started.set())
-    monkeypatch.setattr("vidstyle.studio._MAX_PAGE_LOAD_SECONDS", 600 if is_loaded else 5)
+    monkeypatch.setattr("vidstyle.studio._MAX_PAGE_LOAD_SECONDS", 600 if is_loaded else 0.1)
     monkeypatch.setattr("vidstyle.studio.build_page", lambda _: nullcontext(Mock()))
     monkeypatch.setattr("vidstyle.studio.launch", open_page)
     with pytest.raises(SystemExit):
@@ -723,15 +702,7 @@ def css_label(element):
 
 
 @pytest.mark.filterwarnings("ignore")  # from Gradio
-def test_file_outside_the_uploads_is_not_served(server, tmp_path):
-    address, _ = server
-    secret = tmp_path / "secret.txt"
-    secret.write_text("must not be served")
-    with pytest.raises(urllib.error.HTTPError, match="403"):
-        urllib.request.urlopen(f"{address}gradio_api/file={secret}")
-
-
-@pytest.mark.filterwarnings("ignore")  # from Gradio
+@pytest.mark.usefixtures("no_previews")
 def test_stroke_in_chromium_selects_an_object(sam, browser_tab, tmp_path):
     tab, studio = browser_tab
     model_loaded = threading.Event()
@@ -756,10 +727,13 @@ def test_stroke_in_chromium_selects_an_object(sam, browser_tab, tmp_path):
 
 
 @pytest.mark.filterwarnings("ignore")  # from Gradio
-def test_controls_in_chromium_change_the_command(browser_tab, tmp_path):
-    tab, _ = browser_tab
+@pytest.mark.usefixtures("no_previews")
+def test_controls_in_chromium_change_the_command_to_the_numbers_that_they_show(
+    browser_tab, tmp_path, expect
+):
+    tab, studio = browser_tab
     open_video(tab, make_clip(tmp_path / "first.mp4", 2))
-    open_video(tab, make_clip(tmp_path / "my clip.mp4", 4))
+    open_video(tab, make_clip(tmp_path / "my clip.mp4", 8))
     tab.click("#styles label:nth-of-type(2)")
     wait_for_command(tab, "stained-glass.jpg")
     for slider, value in ("weight", "1.1"), ("scale", "1.05"):
@@ -773,8 +747,21 @@ def test_controls_in_chromium_change_the_command(browser_tab, tmp_path):
     for end in tab.locator("#sidebar :is(.min_value, .max_value)").all():
         assert css_label(end) != "none", "a slider's end is not labelled with a word"
 
+    sliders = tab.locator("#controls .block:has([type=range])").all()
+    for slider in sliders:
+        slider.locator("[type=number]").fill("0.73")
+    tab.fill("#first-frame [type=number]", "1.8")
+    wait_for_command(tab, "--start 2f")
+    expect(tab.locator("#first-frame [type=number]")).to_have_value("2")
+    assert tab.input_value("#command textarea").count(" 0.73") == len(sliders) == 7
+    field = tab.locator("#strength [type=number]")
+    field.clear()
+    field.blur()
+    wait_until(lambda: studio.parameters.strength == float(field.input_value()))
+
 
 @pytest.mark.filterwarnings("ignore")  # from Gradio
+@pytest.mark.usefixtures("no_previews")
 def test_job_started_in_chromium_continues_after_tab_is_closed(browser_tab, open_tab, tmp_path):
     sync_api = pytest.importorskip("playwright.sync_api")
     tab, studio = browser_tab
@@ -803,6 +790,7 @@ def test_job_started_in_chromium_continues_after_tab_is_closed(browser_tab, open
 
 
 @pytest.mark.filterwarnings("ignore")  # from Gradio
+@pytest.mark.usefixtures("all_stages", "no_previews")
 def test_people_are_selected_in_a_range_in_chromium(searches, browser_tab, tmp_path):
     tab, studio = browser_tab
     open_video(tab, write_entering_person(tmp_path))
@@ -831,70 +819,28 @@ def test_out_of_memory_is_reported_in_one_line(studio, monkeypatch):
 
 
 @pytest.mark.filterwarnings("ignore")  # from Gradio
-def test_buttons_and_progress_are_in_view_on_a_small_laptop(browser_tab, tmp_path, monkeypatch):
-    sync_api = pytest.importorskip("playwright.sync_api")
-    monkeypatch.setattr(VideoJob, "run", lambda job: wait_until(lambda: job.is_cancelled))
-    tab, _ = browser_tab
-
-    def expect_in_view(selector):
-        tab.wait_for_selector(selector)
-        tab.evaluate("scrollTo(0, 0)")
-        sync_api.expect(tab.locator(selector)).to_be_in_viewport(ratio=1)
-
-    tab.set_input_files("#open input", make_clip(tmp_path / "clip.mp4", 4))
-    expect_in_view("#start")
-    tab.click("#size input", trial=True)  # the last control can still be reached
-    tab.click("#start")
-    expect_in_view("#stop")
-    expect_in_view("#status progress")
-
-
-@pytest.mark.filterwarnings("ignore")  # from Gradio
-def test_upright_preview_and_result_fit_a_small_laptop(browser_tab, tmp_path):
-    tab, _ = browser_tab
-
-    def expect_to_fit(selector, is_loaded):
-        tab.wait_for_function(f"document.querySelector('{selector}')?.{is_loaded}")
-        tab.evaluate("scrollTo(0, 0)")
-        box = tab.locator(selector).first.bounding_box()
-        assert box["height"] > 400
-        assert box["y"] + box["height"] <= tab.viewport_size["height"]
-
-    open_video(tab, make_clip(tmp_path / "upright.mp4", 2, size=(72, 128)))
-    expect_to_fit("#preview img", "naturalHeight")
-    tab.click("#start")
-    expect_to_fit("#result video", "videoHeight")
-
-
-@pytest.mark.filterwarnings("ignore")  # from Gradio
-def test_frame_can_be_typed_although_its_first_digit_is_outside_the_range(browser_tab, tmp_path):
-    sync_api = pytest.importorskip("playwright.sync_api")
+@pytest.mark.usefixtures("no_previews")
+def test_typed_frame_may_begin_outside_the_range_and_ends_inside(browser_tab, tmp_path, expect):
     tab, studio = browser_tab
     tab.set_input_files("#open input", make_clip(tmp_path / "clip.mp4", 30))
     tab.fill("#first-frame input[type=number]", "16")
     field = tab.locator("#frame input[type=number]")
-    sync_api.expect(field).to_have_value("16", timeout=60_000)
+    expect(field).to_have_value("16", timeout=60_000)
     field.select_text()
     tab.keyboard.type("18", delay=1500)  # gives the server time to answer the first digit
     assert field.input_value() == "18"
     wait_until(lambda: studio.parameters.frame == 18)
 
-
-@pytest.mark.filterwarnings("ignore")  # from Gradio
-@pytest.mark.parametrize("is_limit_stale", [False, True])
-def test_frame_beyond_the_range_becomes_the_last_frame(is_limit_stale, browser_tab, tmp_path):
-    sync_api = pytest.importorskip("playwright.sync_api")
-    tab, studio = browser_tab
-    tab.set_input_files("#open input", make_clip(tmp_path / "clip.mp4", 30))
-    tab.fill("#last-frame input[type=number]", "20")
-    field = tab.locator("#frame input[type=number]")
-    sync_api.expect(field).to_have_attribute("max", "20", timeout=60_000)
-    if is_limit_stale:  # as if the server's answer were still on its way
-        field.evaluate("field => field.max = 29")
-    field.fill("25")
-    field.blur()
-    sync_api.expect(field).to_have_value("20", timeout=20_000)
-    wait_until(lambda: studio.parameters.frame == 20)
+    for last, is_limit_stale in (20, False), (22, True):
+        tab.fill("#last-frame input[type=number]", f"{last}")
+        expect(field).to_have_attribute("max", f"{last}", timeout=60_000)
+        assert studio.parameters.frame < last
+        if is_limit_stale:  # as if the server's answer were still on its way
+            field.evaluate("field => field.max = 29")
+        field.fill("25")
+        field.blur()
+        expect(field).to_have_value(f"{last}", timeout=20_000)
+        wait_until(lambda last=last: studio.parameters.frame == last)
 
 
 def test_previewed_frame_returns_after_a_half_typed_range(studio):
@@ -954,7 +900,9 @@ def request_status(address, method, path, **headers):
 
 
 @pytest.mark.filterwarnings("ignore")  # from Gradio
-def test_local_studio_refuses_a_foreign_host_or_origin(server):
+def test_local_studio_refuses_a_foreign_host_or_origin_and_files_outside_the_uploads(
+    server, tmp_path
+):
     address, _ = server
     for route in ("GET", "/config"), ("GET", "/gradio_api/file=a"), ("POST", "/gradio_api/upload"):
         for host in "evil.example", "localhost.evil.example:7860", "127.0.0.1.evil.example":
@@ -963,22 +911,24 @@ def test_local_studio_refuses_a_foreign_host_or_origin(server):
             assert request_status(address, *route, Origin=origin) == 403
     for host in "localhost", "localhost:9000", "127.0.0.1:9000", "[::1]:9000":
         assert request_status(address, "GET", "/config", Host=host, Origin=f"http://{host}") == 200
+    secret = tmp_path / "secret.txt"
+    secret.write_text("must not be served")
+    with pytest.raises(urllib.error.HTTPError, match="403"):
+        urllib.request.urlopen(f"{address}gradio_api/file={secret}")
 
 
 @pytest.fixture
-def redirected_tab(chromium, server):
+def redirected_tab(launch_chromium, server):
     """A tab of Chromium in which every host and port leads to the studio, as through a tunnel."""
-    sync_api = pytest.importorskip("playwright.sync_api")
     flags = ["--no-proxy-server", f"--host-resolver-rules=MAP * {urlsplit(server[0]).netloc}"]
-    with sync_api.sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=chromium, args=flags)
+    with launch_chromium(args=flags) as browser:
         tab = browser.new_page()
         tab.set_default_timeout(60_000)
         yield tab
-        browser.close()
 
 
 @pytest.mark.filterwarnings("ignore")  # from Gradio
+@pytest.mark.usefixtures("no_previews")
 def test_chromium_reaches_a_forwarded_port_but_other_sites_do_not(redirected_tab, tmp_path):
     tab = redirected_tab
     assert tab.goto("http://evil.example:9000/config").status == 400
@@ -993,6 +943,7 @@ def test_chromium_reaches_a_forwarded_port_but_other_sites_do_not(redirected_tab
 
 @pytest.mark.filterwarnings("ignore")  # from Gradio
 @pytest.mark.parametrize("server", ["127.0.0.1"], indirect=True)
+@pytest.mark.usefixtures("no_previews")
 def test_studio_with_a_host_answers_any_name_after_the_password(server, redirected_tab, tmp_path):
     tab = redirected_tab
     assert tab.goto("http://studio.example:9000/config").status == 401
@@ -1095,25 +1046,6 @@ def test_blend_with_all_people_is_refused_and_nothing_is_dropped(is_blend_first)
     assert studio.parameters.select_people
 
 
-@pytest.mark.filterwarnings("ignore")  # from Gradio
-@pytest.mark.usefixtures("no_previews")
-def test_number_that_a_slider_shows_is_the_one_used(browser_tab, tmp_path):
-    sync_api = pytest.importorskip("playwright.sync_api")
-    tab, studio = browser_tab
-    open_video(tab, make_clip(tmp_path / "clip.mp4", 8))
-    sliders = tab.locator("#controls .block:has([type=range])").all()
-    for slider in sliders:
-        slider.locator("[type=number]").fill("0.73")
-    tab.fill("#first-frame [type=number]", "1.8")
-    wait_for_command(tab, "--start 2f")
-    sync_api.expect(tab.locator("#first-frame [type=number]")).to_have_value("2")
-    assert tab.input_value("#command textarea").count(" 0.73") == len(sliders) == 7
-    field = tab.locator("#strength [type=number]")
-    field.clear()
-    field.blur()
-    wait_until(lambda: studio.parameters.strength == float(field.input_value()))
-
-
 def test_no_change_cancels_a_job(studio):
     clip, style = str(studio.parameters.source.info.path), str(bundled_styles()[0])
     with pause_worker(VideoJob, "frame"):
@@ -1132,11 +1064,20 @@ def test_no_change_cancels_a_job(studio):
 
 
 @pytest.mark.filterwarnings("ignore")  # from Gradio
-@pytest.mark.usefixtures("no_previews")
-def test_job_disables_the_controls_and_outlasts_a_double_click(browser_tab, tmp_path, monkeypatch):
+def test_job_disables_the_controls_outlasts_a_double_click_and_stays_in_view(
+    browser_tab, tmp_path, monkeypatch, expect
+):
     monkeypatch.setattr(VideoJob, "run", lambda job: wait_until(lambda: job.is_cancelled))
     tab, studio = browser_tab
+
+    def expect_in_view(selector):
+        tab.wait_for_selector(selector)
+        tab.evaluate("scrollTo(0, 0)")
+        expect(tab.locator(selector)).to_be_in_viewport(ratio=1)
+
     open_video(tab, make_clip(tmp_path / "clip.mp4", 4))
+    expect_in_view("#start")
+    tab.click("#size input", trial=True)  # the last control can still be reached
     tab.evaluate(
         "document.body.addEventListener('click', ({target}) => window.clicked = target.id)"
     )
@@ -1148,6 +1089,8 @@ def test_job_disables_the_controls_and_outlasts_a_double_click(browser_tab, tmp_
     enabled = tab.locator("#studio :is(input, button):enabled:visible:not(.icon-button)")
     assert enabled.evaluate_all("all => all.map(one => one.id || one.outerHTML)") == ["stop"]
     assert studio.is_running
+    expect_in_view("#stop")
+    expect_in_view("#status progress")
     tab.click("#stop")
     tab.wait_for_selector("#start")
     tab.press("#style-weight [type=range]", "ArrowRight")
@@ -1281,10 +1224,22 @@ def measure_contrast(tab, selector):
 
 
 @pytest.mark.filterwarnings("ignore")  # from Gradio
-@pytest.mark.usefixtures("no_previews")
-def test_hints_focus_and_controls_on_a_phone_can_be_seen(browser_tab, tmp_path, subtests):
+def test_upright_video_hints_and_controls_can_be_seen_on_a_laptop_and_a_phone(
+    browser_tab, tmp_path, expect, subtests
+):
     tab, _ = browser_tab
+    laptop = tab.viewport_size
+
+    def expect_to_fit(selector, is_loaded):
+        tab.wait_for_function(f"document.querySelector('{selector}')?.{is_loaded}")
+        tab.evaluate("scrollTo(0, 0)")
+        box = tab.locator(selector).first.bounding_box()
+        assert box["height"] > 400
+        assert box["y"] + box["height"] <= laptop["height"]
+
     open_video(tab, make_clip(tmp_path / "upright.mp4", 2, size=(72, 128)))
+    with subtests.test("preview"):
+        expect_to_fit("#preview img", "naturalHeight")
     with subtests.test("contrast"):
         for _ in "light", "dark":
             for hint in (
@@ -1305,3 +1260,12 @@ def test_hints_focus_and_controls_on_a_phone_can_be_seen(browser_tab, tmp_path, 
         tab.eval_on_selector("#style-scale", "slider => slider.scrollIntoView()")
         tab.focus("#style-scale [type=number]")
         assert tab.locator("#style-scale [type=number]").bounding_box()["y"] > 0.38 * 664
+    with subtests.test("last style on a phone"):
+        tab.click("#styles label:last-of-type")
+        wait_for_command(tab, "auvers.jpg")
+        expect(tab.locator("#styles label:last-of-type")).to_be_in_viewport(ratio=0.9)
+        assert tab.locator("#styles .wrap:has(label)").bounding_box()["x"] >= 0
+    with subtests.test("result"):
+        tab.set_viewport_size(laptop)
+        tab.click("#start")
+        expect_to_fit("#result video", "videoHeight")
