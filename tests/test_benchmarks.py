@@ -12,8 +12,11 @@ from benchmarks import ageing, cost, features, methods, occlusion
 from benchmarks.styles import SAMPLES
 from tests.clips import make_clip
 from tests.helpers import PANORAMA, panning
+from tests.pipeline.helpers import FAST_KEYWORDS, fast_keywords, fast_toml
+from tests.stylizer.helpers import SKIPPED_STAGES
 from vidstyle import Stylizer
 from vidstyle.cli import main as run_vidstyle
+from vidstyle.config.loading import is_built_in, preset_values
 
 pytestmark = pytest.mark.slow
 
@@ -21,7 +24,7 @@ pytestmark = pytest.mark.slow
 def test_ageing_measures_the_last_keyframes_and_the_frames_between(tmp_path, monkeypatch, capsys):
     clip = make_clip(tmp_path / "clip.mp4", [PANORAMA[:64, t : t + 64] for t in range(8)])
     preset, sheet = tmp_path / "short.toml", tmp_path / "sheet.png"
-    preset.write_text("keyframe_interval = 2\nkeyframe_iterations = 1\niterations = 1\n")
+    preset.write_text(fast_toml(keyframe_interval=2, frame_iterations=0, saliency=False))
     arguments = "ageing", clip, SAMPLES / "style.jpg", "--preset", preset, "-o", sheet
     monkeypatch.setattr("sys.argv", [*map(str, arguments)])
     ageing.main()
@@ -32,7 +35,7 @@ def test_ageing_measures_the_last_keyframes_and_the_frames_between(tmp_path, mon
 
 def test_occlusion_has_a_row_with_and_a_row_without_the_loss(tmp_path, monkeypatch, capsys):
     monkeypatch.setattr(occlusion, "FRAME_COUNT", 3)
-    brief = partial(Stylizer, iterations=1, keyframe_iterations=1)
+    brief = partial(Stylizer, **FAST_KEYWORDS)
     monkeypatch.setattr(occlusion, "Stylizer", brief)
     monkeypatch.setattr("sys.argv", ["occlusion", str(tmp_path / "sheet.jpg")])
     occlusion.main()
@@ -70,7 +73,7 @@ def test_card_of_the_occlusion_benchmark_hides_each_measured_column_once():
 
 
 def test_methods_counts_all_pixels_as_optimised_without_keyframes(monkeypatch):
-    keywords = {"keyframe_interval": 1, "iterations": 1, "keyframe_iterations": 1}
+    keywords = fast_keywords(keyframe_interval=1)
     monkeypatch.setitem(methods.METHODS, "all-pixels", keywords)
     *_, fraction = methods.run_method(panning(2), "all-pixels")
     assert fraction == 1
@@ -81,6 +84,11 @@ def test_features_has_a_ratio_for_each_interface_that_offers_a_feature(monkeypat
         assert run_vidstyle(arguments[2:]) == 0
         return cost.Cost(9, 3, 1)
 
+    draft = FAST_KEYWORDS | SKIPPED_STAGES | {"patches": False}
+    monkeypatch.setattr(
+        "vidstyle.config.parsing.preset_values",
+        lambda file: draft if is_built_in(file) else preset_values(file),
+    )
     monkeypatch.setattr(features, "measure_python", run_here)
     monkeypatch.setattr(features, "SIZES_PX", {"small": (36, 64)})
     monkeypatch.setattr("sys.argv", ["features", "painting", "revise-shot"])

@@ -15,6 +15,7 @@ from stylization import stylize, stylize_images
 from tests.clips import make_clip, moving
 from tests.pipeline.helpers import fast_toml
 from tests.scenes import procedural_image
+from tests.stylizer.helpers import SKIPPED_STAGES
 from vidstyle import __version__
 from vidstyle.config.settings import Settings
 from vidstyle.errors import MediaError, OutOfMemoryError, UsageError
@@ -24,12 +25,17 @@ from vidstyle.progress import ignore_progress
 @pytest.fixture
 def options(tmp_path):
     preset = tmp_path / "fast.toml"
-    preset.write_text(fast_toml())
+    preset.write_text(fast_toml(**SKIPPED_STAGES))
     return {"preset": str(preset), "style": torch.from_numpy(moving(0)[None] / 255).float()}
 
 
+@pytest.fixture
+def all_stages(options):
+    Path(options["preset"]).write_text(fast_toml())
+
+
 @pytest.mark.slow
-def test_video_keeps_audio_and_reports_progress(tmp_path, options):
+def test_video_keeps_audio_and_reports_progress(tmp_path, options, all_stages):
     video = make_clip(tmp_path / "video.mp4", 2, audio="aac")
     events = []
     with torch.inference_mode():  # as in ComfyUI
@@ -72,7 +78,7 @@ def test_cancelled_job_resumes(tmp_path, options):
 
 
 @pytest.mark.parametrize("as_video", [True, False])
-def test_images_are_stylized_only_inside_mask(options, as_video, sam):
+def test_images_are_stylized_only_inside_mask(options, all_stages, as_video, sam):
     images = torch.stack([torch.from_numpy(moving(index) / 255).float() for index in range(2)])
     mask = torch.zeros(1, 48, 64)
     mask[..., :32] = 1
@@ -161,7 +167,7 @@ def test_render_size_applies_to_video_frames_only(options, as_video, caplog):
     assert ("stylizing at 32×24" in caplog.text) == as_video
 
 
-def test_warnings_use_node_input_labels(tmp_path, options, caplog):
+def test_warnings_use_node_input_labels(tmp_path, options, all_stages, caplog):
     framed = np.pad(procedural_image(240, 300), ((30, 30), (30, 30), (0, 0)), constant_values=255)
     options["style"] = torch.from_numpy(framed[None] / 255).float()
     video = make_clip(tmp_path / "video.mp4", 1)

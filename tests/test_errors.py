@@ -8,8 +8,16 @@ import pytest
 import torch
 
 import vidstyle
-from tests.pipeline.helpers import FAST_KEYWORDS, FRAMES, Recorder, make_style, make_video
+from tests.pipeline.helpers import (
+    FAST_KEYWORDS,
+    FRAMES,
+    Recorder,
+    fast_flags,
+    make_style,
+    make_video,
+)
 from tests.scenes import procedural_image
+from tests.stylizer.helpers import SKIPPED_STAGES
 from vidstyle import Stylizer, stylize
 from vidstyle.cli import main
 from vidstyle.errors import OutOfMemoryError, VidstyleError, translate_memory_errors
@@ -77,10 +85,11 @@ def test_command_and_batch_report_out_of_memory(tmp_path, monkeypatch, capsys):
     monkeypatch.setattr(Objective, "__call__", fill_gpu)
     (tmp_path / "in").mkdir()
     image = str(make_style(tmp_path / "in" / "image.png"))
-    assert main([image, image, "-q", "-o", str(tmp_path / "out.png")]) == 1
+    flags = ["-q", *fast_flags()]
+    assert main([image, image, *flags, "-o", str(tmp_path / "out.png")]) == 1
     (line,) = capsys.readouterr().err.splitlines()
     assert "out of GPU memory; set --device to cpu" in line
-    assert main([str(tmp_path / "in"), image, "--batch", "-q", "-o", str(tmp_path / "out")]) == 1
+    assert main([str(tmp_path / "in"), image, "--batch", *flags, "-o", str(tmp_path / "out")]) == 1
     assert "image.png: out of GPU memory; set --device to cpu" in capsys.readouterr().err
 
 
@@ -101,9 +110,9 @@ def test_failed_job_keeps_completed_frames(tmp_path, monkeypatch, fault, message
     output = tmp_path / "out.mp4"
     job = make_video(tmp_path / "in.mkv"), make_style(tmp_path / "style.png"), output
     with pytest.raises(VidstyleError, match=message):
-        stylize(*job, progress=FailAfterFirstShot(), **FAST_KEYWORDS)
+        stylize(*job, progress=FailAfterFirstShot(), **FAST_KEYWORDS | SKIPPED_STAGES)
     assert not output.exists()
     monkeypatch.undo()
     progress = Recorder()
-    stylize(*job, progress=progress, **FAST_KEYWORDS)
+    stylize(*job, progress=progress, **FAST_KEYWORDS | SKIPPED_STAGES)
     assert progress.started == [(2 * FRAMES, FRAMES)]

@@ -143,8 +143,8 @@ def test_only_the_engine_builds_the_image_stylizer_and_its_context():
 
 def test_test_modules_do_not_import_each_other():
     for path in (ROOT / "tests").rglob("[!.]*.py"):
-        modules = imported_modules(path, ())
-        assert not [module for module in modules if re.match(r"tests\..*test_", module)], path
+        text = path.read_text("utf-8")
+        assert not re.search(r"^ *(from|import) (\.|tests\..*test_)", text, re.MULTILINE), path
 
 
 def test_modules_have_no_import_cycle(graph):

@@ -71,7 +71,11 @@ def test_environment_is_replaced_only_for_another_python(tmp_path, monkeypatch):
         command = ["make", *variables, environment / ".installed"]
         return subprocess.check_output(command, cwd=ROOT, text=True).count("pip was run:")
 
-    choice = f"PYTHON='{sys.executable}'"
+    python = tmp_path / "python"  # saves the seconds in which `venv` installs pip
+    skip_pip = '[ "$2" != venv ] || set -- "$@" --without-pip'
+    python.write_text(f'#!/bin/sh\n{skip_pip}\nexec "{sys.executable}" "$@"\n')
+    python.chmod(0o755)
+    choice = f"PYTHON='{python}'"
     assert count_installations(choice) == 1
     assert count_installations(choice) == 0
     interpreter = environment / "bin" / "python"

@@ -25,13 +25,14 @@ def test_unchanged_video_scores_1():
     metrics = evaluate(VIDEO)
     assert metrics.rms_errors == metrics.source_rms_errors
     assert metrics.sharpness == pytest.approx(1)
+    assert metrics.fidelity > 0.99
 
 
 @pytest.mark.slow
 def test_normalized_error_detects_flicker_and_ignores_contrast():
-    flickering = [frame // 2 + 30 * (index % 2) for index, frame in enumerate(VIDEO)]
+    flickering = [frame // 2 + 30 * (index % 2) for index, frame in enumerate(VIDEO[:4])]
     assert evaluate(flickering).normalized_error(1) > 10
-    flat = [frame // 2 + 60 for frame in VIDEO]
+    flat = [frame // 2 + 60 for frame in VIDEO[:4]]
     assert evaluate(flat).normalized_error(1) == pytest.approx(1, rel=0.2)
 
 
@@ -44,8 +45,7 @@ def test_long_term_error_detects_slow_drift():
 
 @pytest.mark.slow
 def test_fidelity_detects_a_frozen_video():
-    assert evaluate(VIDEO).fidelity > 0.99
-    assert evaluate([VIDEO[0]] * len(VIDEO)).fidelity < 0.5
+    assert evaluate([VIDEO[0]] * 6).fidelity < 0.5
 
 
 @pytest.mark.slow
@@ -61,9 +61,7 @@ def test_evenness_detects_a_subject_that_turns_into_a_photograph():
 
 @pytest.mark.slow
 def test_detail_left_compares_the_end_with_the_first_frame():
-    assert evaluate(8 * VIDEO[:1] + 4 * [VIDEO[0] // 2]).detail_left == pytest.approx(
-        0.25, abs=0.01
-    )
+    assert evaluate(2 * VIDEO[:1] + [VIDEO[0] // 2]).detail_left == pytest.approx(0.25, abs=0.01)
 
 
 @pytest.fixture

@@ -23,10 +23,9 @@ from vidstyle.pipeline.job.description import Job
 from vidstyle.pipeline.job.validation import check_job
 
 ROOT = Path(__file__).parent.parent
-FAST_SETTINGS = fast_toml(
-    iterations=5,  # with three, the preset gatys stays below `MIN_CHANGE_GREY_LEVELS`
-    working_size=32,  # saves time
-)
+FAST_SETTINGS = fast_toml(working_size=32)
+FASTER_SETTINGS = fast_toml(working_size=32, saliency=False, preserve_skin=0, frame_iterations=0)
+"""Searches for no subjects, and takes no steps between keyframes."""
 FAST_FLAGS = ["--config", "fast.toml", "--size", "64", "--overwrite"]
 HARDWARE_FLAGS = {"--workers", "--device"}
 """Flags that need a cluster or a GPU."""
@@ -146,19 +145,17 @@ def check_outputs(argv):
 @pytest.mark.parametrize("page", PAGES_WITH_SMALL_JOBS)
 def test_every_command_on_a_page_runs(page, inputs, tmp_path, monkeypatch, sam, detector):
     for number, argv in enumerate(documented_commands(page)):
-        monkeypatch.chdir(shutil.copytree(inputs, tmp_path / f"{number}"))
+        if "looks.edit2.toml" not in argv:  # which the command before has written
+            monkeypatch.chdir(shutil.copytree(inputs, tmp_path / f"{number}"))
         if parse(argv).output in LONG_CLIP_OUTPUTS:
             write_dog(Path("clip.mp4"), 27)
-        Path("fast.toml").write_text(FAST_SETTINGS)
-        if "edit2.mp4" in argv:  # these commands continue from a job on the old edit
+        Path("fast.toml").write_text(FAST_SETTINGS if page == "README.md" else FASTER_SETTINGS)
+        if "--conform" in argv:  # continues from a job on the old edit
             old = ["clip.mp4", "style.jpg", "-o", "cut.mp4", "--config", "looks.toml", *FAST_FLAGS]
             assert cli.main([*old, "--keep-workspace"]) == 0
-            assert cli.main(["edit2.mp4", *old[1:], "--conform"]) == 0
-            if "--conform" in argv:
-                assert cli.main([*argv, *FAST_FLAGS]) == 0, argv
-                continue
         assert cli.main([*argv, *FAST_FLAGS]) == 0, argv
-        check_outputs([*argv, *FAST_FLAGS])
+        if "--conform" not in argv:
+            check_outputs([*argv, *FAST_FLAGS])
 
 
 def test_no_command_of_the_readme_replaces_the_result_of_another():
@@ -169,10 +166,7 @@ def test_no_command_of_the_readme_replaces_the_result_of_another():
 @pytest.mark.slow
 @pytest.mark.skipif(not shutil.which("ffmpeg"), reason="needs the ffmpeg command")
 @pytest.mark.parametrize("rate", ["24", "30000/1001", "60"])
-@pytest.mark.parametrize("mask_input", ["-i mask.mp4", "-framerate 25 -i masks/%04d.png"])
-def test_recipe_puts_the_subject_on_a_transparent_background(
-    rate, mask_input, tmp_path, monkeypatch
-):
+def test_recipe_puts_the_subject_on_a_transparent_background(rate, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     masks = np.zeros((5, 48, 64, 3), np.uint8)
     Path("masks").mkdir()
@@ -182,24 +176,25 @@ def test_recipe_puts_the_subject_on_a_transparent_background(
     make_clip(Path("mask.mp4"), [*masks], rate=Fraction(rate))
     make_clip(Path("clip.mp4"), len(masks), rate=Fraction(rate), audio="aac")
     write_style(Path("style.jpg"))
-    Path("fast.toml").write_text(FAST_SETTINGS)
+    Path("fast.toml").write_text(FASTER_SETTINGS)
 
     page = (ROOT / "docs" / "masks.md").read_text(encoding="utf-8")
     recipe = page.partition("## A transparent background")[2]
-    assert mask_input in recipe
     stylize, merge = re.search("```bash\n(.*)\n(.*)", recipe).groups()
     assert cli.main([*shlex.split(stylize, comments=True)[1:], *FAST_FLAGS]) == 0
-    merge = merge.replace("-i mask.mp4", mask_input.replace("25", rate))
-    subprocess.run(shlex.split(merge), check=True)
-
-    with av.open("subject.mov") as result:
-        assert result.streams.audio
-        frames = [*result.decode(video=0)]
-    assert [frame.pts * frame.time_base * Fraction(rate) for frame in frames] == [0, 1, 2, 3, 4]
-    pixels = np.stack([frame.to_ndarray(format="rgba") for frame in frames]).astype(float)
-    np.testing.assert_allclose(pixels[..., 3], masks[..., 0], atol=2)
-    error = np.abs(pixels[..., :3] - read_frames(Path("stylized.mov")))
-    assert error.mean() < MIN_CHANGE_GREY_LEVELS
+    for mask_input in "-i mask.mp4", "-framerate 25 -i masks/%04d.png":
+        assert mask_input in recipe
+        command = merge.replace("-i mask.mp4", mask_input.replace("25", rate))
+        subprocess.run(shlex.split(command), check=True)
+        with av.open("subject.mov") as result:
+            assert result.streams.audio
+            frames = [*result.decode(video=0)]
+        assert [frame.pts * frame.time_base * Fraction(rate) for frame in frames] == [0, 1, 2, 3, 4]
+        pixels = np.stack([frame.to_ndarray(format="rgba") for frame in frames]).astype(float)
+        np.testing.assert_allclose(pixels[..., 3], masks[..., 0], atol=2)
+        error = np.abs(pixels[..., :3] - read_frames(Path("stylized.mov")))
+        assert error.mean() < MIN_CHANGE_GREY_LEVELS
+        Path("subject.mov").unlink()
 
 
 @pytest.mark.slow  # needs the extra `dev`

@@ -236,9 +236,10 @@ def test_usage_errors_and_unreadable_files_are_reported_before_torch_is_imported
 def test_stylization_and_quiet_batch(files, capsys):
     command = ["clip.mp4", "style.jpg", "-o", "stylized.mp4"]
     assert cli.main([*command, *fast_flags()]) == 0
-    assert capsys.readouterr().out.startswith("Wrote stylized.mp4 in ")
+    printed = capsys.readouterr()
+    assert printed.out.startswith("Wrote stylized.mp4 in ")
+    assert "info: " not in printed.err
     assert len(read_frames(Path("stylized.mp4"))) == 2
-    capsys.readouterr()
     assert (
         cli.main(["clips", "style.jpg", "-o", "stylized", "--batch", "--quiet", *fast_flags()]) == 0
     )
@@ -255,8 +256,8 @@ def test_quiet_process_ends_without_a_word(files):
 
 
 @pytest.mark.slow
-def test_verbose_logs_device_model_shots_and_stage_times(files, capsys):
-    command = ["clip.mp4", "style.jpg", "-o", "a.mp4", "-y", *fast_flags()]
+def test_verbose_logs_device_model_shots_and_stage_times(files):
+    command = ["clip.mp4", "style.jpg", "-o", "a.mp4", *fast_flags()]
     # A new process, because the model is loaded, and logged, only once per process.
     result = subprocess.run(
         [sys.executable, "-m", "vidstyle", *command, "-v", "--device", "cpu"],
@@ -270,8 +271,6 @@ def test_verbose_logs_device_model_shots_and_stage_times(files, capsys):
     assert "info: clip.mp4: shot 1 starts at frame 0" in result.stderr
     stages = re.findall(r"info: time for (.+): \d+\.\d s", result.stderr)
     assert {"decoding", "optical flow", "optimisation", "encoding"} <= set(stages)
-    assert cli.main(command) == 0
-    assert "info: " not in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(("flags", "advice"), [([], ""), (["--fresh"], " without --fresh")])

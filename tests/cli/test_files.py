@@ -43,7 +43,6 @@ def contents():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("overwrite", [["-y"], []])
 @pytest.mark.parametrize(
     "command",
     [
@@ -71,15 +70,16 @@ def contents():
         "photo.png style.png --preset draft,toml/000.png --preview -o toml/000.png",
     ],
 )
-def test_input_is_never_overwritten(command, overwrite, capsys):
+def test_input_is_never_overwritten(command, capsys):
     if "link/" in command:
         make_symlink(Path("link"), "shot")
     if command.endswith("--batch -o out"):
         make_symlink(Path("out/000.png"), "../shot/001.png")
     before = contents()
-    assert cli.main([*command.split(), *overwrite]) == 2
-    assert "is also an input" in capsys.readouterr().err
-    assert contents() == before
+    for overwrite in ["-y"], []:
+        assert cli.main([*command.split(), *overwrite]) == 2
+        assert "is also an input" in capsys.readouterr().err
+        assert contents() == before
 
 
 @pytest.mark.parametrize(
@@ -125,10 +125,16 @@ def test_stale_frames_are_named(output, caplog):
     assert "(4, from frame_000002.png on)" in caplog.text
 
 
+@pytest.fixture(scope="module")
+def long_clip(tmp_path_factory):
+    path = tmp_path_factory.mktemp("long") / "long.mkv"
+    return make_clip(path, 600, rate=10, audio="aac", options={"g": "10"})
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("first", [0, 550])
-def test_trial_reads_the_input_once(first, monkeypatch):
-    clip = make_clip(Path("long.mkv"), 600, rate=10, audio="aac", options={"g": "10"})
+def test_trial_reads_the_input_once(first, long_clip, monkeypatch):
+    clip = long_clip.copy(Path(f"{first}.mkv"))  # a new file, which has no cached index
     with decode.open_video(clip) as (container, _):
         total = sum(1 for _ in container.demux())
     shift = Mock(wraps=decode._shift)  # called for each packet that is read

@@ -8,6 +8,7 @@ import pytest
 
 from tests.clips import make_clip, moving
 from tests.pipeline.helpers import FAST_KEYWORDS, read_stack, write_png
+from tests.stylizer.helpers import SKIPPED_STAGES
 from vidstyle import Stylizer, cli, stylize
 
 VIDEO_FLAGS = (
@@ -99,7 +100,7 @@ def test_both_interfaces_warn_alike_about_poisson_with_paintings(painted, masked
     for t, image in paintings.items():
         write_png(Path(f"paintings/frame_{t:06}.png"), image)
     mask = write_png(Path("mask.png"), 255 * np.uint8(frames[0][..., 0] > 128))
-    keywords = FAST_KEYWORDS | {"mask": [mask] * masked, "mask_blend": "poisson"}
+    keywords = FAST_KEYWORDS | SKIPPED_STAGES | {"mask": [mask] * masked, "mask_blend": "poisson"}
     stylize(make_clip(Path("in.mp4"), frames), [], "out.mp4", keyframes="paintings", **keywords)
     on_files = caplog.messages
     caplog.clear()

@@ -3,6 +3,7 @@
 import errno
 import os
 import signal
+import socket
 import subprocess
 import sys
 from pathlib import Path
@@ -59,7 +60,7 @@ def test_scan_is_reduced_while_it_is_read(case, monkeypatch):
     assert Image.MAX_IMAGE_PIXELS == 50_000  # the host program keeps its limit
 
 
-@pytest.mark.parametrize("stream", ["-", "https://example.com/a.mp4", "/dev/stdout", "fifo.png"])
+@pytest.mark.parametrize("stream", ["-", "URL", "/dev/stdout", "fifo.png"])
 @pytest.mark.parametrize(
     "command",
     [
@@ -74,11 +75,15 @@ def test_scan_is_reduced_while_it_is_read(case, monkeypatch):
         "studio {}",
     ],
 )
-def test_streams_are_refused_before_any_work(command, stream, capsys):
+def test_streams_are_refused_before_any_work(command, stream, request, capsys):
     if stream == "fifo.png":
         if sys.platform == "win32":
             pytest.skip("needs mkfifo")
         os.mkfifo(stream)
+    if stream == "URL":
+        request.addfinalizer((server := socket.socket()).close)
+        server.bind(("127.0.0.1", 0))  # refuses connections, since it does not listen
+        stream = f"https://127.0.0.1:{server.getsockname()[1]}/a.mp4"
     before = sorted(os.listdir())
     assert cli.main(command.format(stream).split()) == 2
     (line,) = capsys.readouterr().err.splitlines()

@@ -20,10 +20,12 @@ from tests.pipeline.helpers import (
     read_files,
     read_stack,
 )
+from tests.stylizer.helpers import SKIPPED_STAGES
 from vidstyle import ProgressBar, cli, stylize
 from vidstyle.device import resolve_device, suggest_cpu
 from vidstyle.errors import MediaError, UsageError
 
+LEAN_KEYWORDS = FAST_KEYWORDS | SKIPPED_STAGES
 needs_windows = pytest.mark.skipif(sys.platform != "win32", reason="needs Windows")
 
 
@@ -49,13 +51,16 @@ def files(tmp_path, monkeypatch):
 def test_file_system_decides_whether_two_spellings_are_one_file(command, message, capsys):
     is_one_file = Path("SHOT").exists()
     before = read_files(Path("shot"))
-    assert cli.main([*command.split(), *fast_flags()]) == (2 if is_one_file else 0)
+    assert cli.main([*command.split(), "--style-weight", "0"]) == (2 if is_one_file else 0)
     assert (message in capsys.readouterr().err) == is_one_file
     assert [Path(f"shot/IMG_{number}.PNG").read_bytes() for number in (1, 2)] == before
 
 
 def hold_open(monkeypatch, pattern, refusals):
-    """Refuses to replace or delete matching files, as Windows does while they are open."""
+    """Refuses to replace or delete matching files, as Windows does while they are open.
+
+    Returns an iterator over the refusals that are left.
+    """
     left = iter(range(refusals))
 
     def guard(function):
@@ -69,12 +74,14 @@ def hold_open(monkeypatch, pattern, refusals):
 
     monkeypatch.setattr(Path, "replace", guard(Path.replace))
     monkeypatch.setattr(Path, "unlink", guard(Path.unlink))
+    return left
 
 
-@pytest.mark.parametrize("pattern", ["out.mp4", "0000000-*", "0000001.png", "job.json"])
+@pytest.mark.parametrize("pattern", ["out.mp4", "0000000-*", "*-0000001.png", "job.json"])
 def test_file_that_is_open_for_a_moment_does_not_stop_a_job(pattern, monkeypatch):
-    hold_open(monkeypatch, pattern, refusals=2)
-    assert len(read_stack(stylize("clip.mkv", "style.png", "out.mp4", **FAST_KEYWORDS))) == 3
+    refusals = hold_open(monkeypatch, pattern, refusals=2)
+    assert len(read_stack(stylize("clip.mkv", "style.png", "out.mp4", style_weight=0))) == 3
+    assert next(refusals, None) is None
 
 
 def test_spent_frame_that_stays_open_does_not_stop_a_job(monkeypatch):
@@ -86,7 +93,7 @@ def test_spent_frame_that_stays_open_does_not_stop_a_job(monkeypatch):
         unlink(path, **keywords)
 
     monkeypatch.setattr(Path, "unlink", refuse_frames)
-    assert len(read_stack(stylize("clip.mkv", "style.png", "out.mp4", **FAST_KEYWORDS))) == 3
+    assert len(read_stack(stylize("clip.mkv", "style.png", "out.mp4", **LEAN_KEYWORDS))) == 3
 
 
 @pytest.mark.slow
@@ -95,9 +102,9 @@ def test_output_that_stays_open_is_named_and_the_job_resumes(output, monkeypatch
     with monkeypatch.context() as patch:
         hold_open(patch, output, refusals=100)
         with pytest.raises(MediaError, match=f"{output} is open in another program.*are kept"):
-            stylize("clip.mkv", "style.png", output, **FAST_KEYWORDS)
+            stylize("clip.mkv", "style.png", output, **LEAN_KEYWORDS)
     monkeypatch.delattr("vidstyle.engine.Engine.stylize_shot")
-    assert len(read_stack(stylize("clip.mkv", "style.png", output, **FAST_KEYWORDS))) == 3
+    assert len(read_stack(stylize("clip.mkv", "style.png", output, **LEAN_KEYWORDS))) == 3
 
 
 @needs_windows
@@ -122,9 +129,12 @@ def test_impossible_path_is_refused_before_any_work(flags, message, capsys):
 def test_command_outlives_its_output_streams(loss):
     reader, writer = os.openpty() if loss == "terminal" else os.pipe()
     command = [sys.executable, "-m", "vidstyle", "clip.mkv", "style.png", "-o", "out.mp4", "-v"]
+    flags = ["--no-saliency", "--no-color-transfer", "--frame-iterations", "0"]
     if loss == "streams":
         command = ["sh", "-c", 'exec "$@" >&- 2>&-', "sh", *command]
-    with subprocess.Popen([*command, *fast_flags()], stdout=writer, stderr=writer) as process:
+    with subprocess.Popen(
+        [*command, *fast_flags(), *flags], stdout=writer, stderr=writer
+    ) as process:
         os.close(writer)
         os.read(reader, 1)
         os.close(reader)
@@ -139,7 +149,7 @@ def test_progress_bar_needs_no_stderr(is_missing, monkeypatch):
     closed = io.StringIO()
     closed.close()
     monkeypatch.setattr(sys, "stderr", None if is_missing else closed)
-    assert stylize("clip.mkv", "style.png", "out.mp4", progress=ProgressBar(), **FAST_KEYWORDS)
+    assert stylize("clip.mkv", "style.png", "out.mp4", progress=ProgressBar(), **LEAN_KEYWORDS)
 
 
 @pytest.mark.skipif(torch.backends.cuda.is_built(), reason="needs a build without CUDA")

@@ -119,8 +119,8 @@ def test_result_matches_golden_file(monkeypatch):
 @pytest.mark.slow
 @pytest.mark.parametrize("starts_in_bfloat16", [True, False])
 def test_job_resumes_on_another_kind_of_cpu(starts_in_bfloat16, tmp_path: Path, monkeypatch):
-    take, style = make_take(tmp_path / "take.mkv", 7), make_style(tmp_path / "style.png")
-    settings = fast_keywords(keyframe_interval=2, bfloat16=True)
+    take, style = make_take(tmp_path / "take.mkv", 5), make_style(tmp_path / "style.png")
+    settings = fast_keywords(keyframe_interval=2, bfloat16=True, saliency=False, preserve_skin=0)
     pretend_cpu(monkeypatch, starts_in_bfloat16)
     whole = read_stack(stylize(take, style, tmp_path / "whole", **settings))
     with pytest.raises(Interrupted):

@@ -25,6 +25,7 @@ from tests.pipeline.helpers import (
     make_video,
     read_fingerprint,
 )
+from tests.stylizer.helpers import SKIPPED_STAGES
 from vidstyle import Stylizer, cli, stylize
 from vidstyle.config.settings import Settings
 from vidstyle.errors import OutOfMemoryError, WeightsError
@@ -184,7 +185,7 @@ def test_job_on_the_fallback_is_not_resumed_with_vgg19(vgg19_file, tmp_path, mon
     files = {"vgg16": weights_file(), "vgg19": vgg19_file}
     monkeypatch.setattr(weights, "_download", files.get)
     paths = make_video(tmp_path / "in.mkv"), make_style(tmp_path / "style.png"), tmp_path / "out"
-    settings = fast_keywords(model="prefer-vgg19")
+    settings = fast_keywords(model="prefer-vgg19", **SKIPPED_STAGES)
 
     def run_until_next_frame(available, **options):
         monkeypatch.setattr(weights, "_prefer_vgg19", lambda: available)

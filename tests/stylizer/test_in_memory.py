@@ -18,6 +18,7 @@ from tqdm import tqdm
 import vidstyle
 from tests.pipeline.helpers import fast_keywords, make_symlink, read_stack, write_png
 from tests.scenes import procedural_image
+from tests.stylizer.helpers import SKIPPED_STAGES
 from tests.temporal.portraits import OTHER_PORTRAIT
 from vidstyle import (
     BatchError,
@@ -45,6 +46,7 @@ FAST = fast_keywords(
     style_layers="relu1_1", content_layers="relu1_1", iterations=2, working_size=32
 )
 """Single layers, which also serve as flags, and a working size below the size of the frames."""
+LEAN = FAST | SKIPPED_STAGES
 
 
 @pytest.fixture(autouse=True)
@@ -83,8 +85,8 @@ def test_image_and_video_with_a_cut_match_the_command(monkeypatch):
 @pytest.mark.slow
 def test_result_has_the_kind_of_the_input():
     tensor = torch.tensor(PHOTO).permute(2, 0, 1)
-    stylizer = Stylizer(torch.tensor(STYLE).permute(2, 0, 1) / 255, device="cpu", **FAST)
-    expected = Stylizer("style.png", device=torch.device("cpu"), **FAST)(PHOTO)
+    stylizer = Stylizer(torch.tensor(STYLE).permute(2, 0, 1) / 255, device="cpu", **LEAN)
+    expected = Stylizer("style.png", device=torch.device("cpu"), **LEAN)(PHOTO)
     for image in ("photo.png", Path("photo.png"), Image.fromarray(PHOTO)):
         assert stylizer(image) == Image.fromarray(expected)
     for image, scale in ((PHOTO.astype(np.uint16) * 257, 1 / 257), (PHOTO / 255, 255)):
@@ -104,8 +106,8 @@ def test_result_has_the_kind_of_the_input():
 @pytest.mark.slow
 def test_mask_in_memory_matches_mask_file():
     mask = np.array(Image.open("mask.png"))[..., 0] > 0
-    expected = Stylizer(STYLE, mask="mask.png", **FAST)(PHOTO)
-    stylizer = Stylizer(STYLE, **FAST)
+    expected = Stylizer(STYLE, mask="mask.png", **LEAN)(PHOTO)
+    stylizer = Stylizer(STYLE, **LEAN)
     for given in (mask, [mask], torch.tensor(mask).half()):
         np.testing.assert_array_equal(stylizer(PHOTO, mask=given), expected)
     first, second = stylizer.video(FRAMES[:2], mask=np.stack([mask, ~mask]))
@@ -152,7 +154,7 @@ def test_frames_of_a_long_shot_do_not_stay_in_memory(follow_light, monkeypatch):
 def test_large_originals_wait_on_disk(recolor_style, monkeypatch):
     monkeypatch.setattr("vidstyle.media.user_inputs.spool._MAX_UNSPOOLED_BYTES", 1)
     image = np.tile(PHOTO, (16, 16, 1))
-    stylizer = Stylizer(STYLE, **FAST, render_size=32, strength=0.5, recolor_style=recolor_style)
+    stylizer = Stylizer(STYLE, **LEAN, render_size=32, strength=0.5, recolor_style=recolor_style)
     next(stylizer.video([image]))  # loads modules, whose memory must not count
     tracemalloc.start()
     next(stylizer.video(itertools.repeat(image, 60)))
@@ -171,12 +173,12 @@ def test_full_temporary_directory_is_reported(monkeypatch):
 
 
 def test_independent_frames_do_not_wait_for_the_end_of_their_shot():
-    results = Stylizer(STYLE, **FAST, temporal_weight=0).video(itertools.repeat(PHOTO))
+    results = Stylizer(STYLE, **LEAN, temporal_weight=0).video(itertools.repeat(PHOTO))
     assert next(results).shape == PHOTO.shape
 
 
 def test_video_is_lazy():
-    stylizer = Stylizer(STYLE, **FAST, keyframe_interval=2)
+    stylizer = Stylizer(STYLE, **LEAN, keyframe_interval=2)
     results = stylizer.video(itertools.cycle(FRAMES))
     assert next(results).shape == PHOTO.shape
     results.close()
@@ -281,6 +283,15 @@ PREREQUISITES = {
     "coarse_to_fine": {"size": 128, "working_size": 128},
 }
 """Settings without which another has no effect."""
+NEED_ALL_STAGES = {
+    "color_transfer",
+    "saliency",
+    "contours",
+    "outlines",
+    "frame_iterations",
+    "preserve_skin",
+    "preserve_faces",
+}
 
 
 def write_inputs(info):
@@ -334,7 +345,9 @@ def test_every_setting_acts_alike_in_memory_in_a_job_and_in_a_preview(
         results = Stylizer(styles, **keywords).video(frames)
         return np.stack([*results]).tolist(), loaded_models.pop()
 
-    unchanged = FAST | PREREQUISITES.get(name, {})
+    unchanged = (FAST if name in NEED_ALL_STAGES else LEAN) | PREREQUISITES.get(name, {})
+    if "full run" not in FLAG_TABLE[name].needs:
+        unchanged["network_width"] = "full"  # with `auto`, a preview saves work
     changed = unchanged | {name: APPLIED[name]}
     in_memory = run(frames, changed)
     assert in_memory != run(frames, unchanged)
@@ -343,8 +356,7 @@ def test_every_setting_acts_alike_in_memory_in_a_job_and_in_a_preview(
     assert (read_stack(output).tolist(), loaded_models.pop()) == in_memory
 
     if "full run" not in FLAG_TABLE[name].needs:
-        changed = {"network_width": "full"} | changed  # with `auto`, a preview saves work
-        (expected,), _ = run(frames[:1], changed)
+        (expected,), _ = run(frames[:1], changed) if frames[1:] else in_memory
         height, width, _ = np.shape(expected)
         np.testing.assert_array_equal(read_preview(styles, changed)[:height, :width], expected)
 
@@ -430,8 +442,7 @@ def torch_state():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("context", [torch.no_grad, unusual_torch_state])
-def test_torch_state_of_the_caller_is_ignored_and_preserved(context):
+def test_torch_state_of_the_caller_is_ignored_and_preserved():
     def run():
         state = torch_state()
         stylizer = Stylizer(STYLE, init="noise", **FAST)
@@ -443,9 +454,11 @@ def test_torch_state_of_the_caller_is_ignored_and_preserved(context):
         assert torch_state() == state
         return [*results, *read_stack(output)]
 
-    with context():
-        results = run()
-    np.testing.assert_array_equal(results, run())
+    with unusual_torch_state():  # first, so that this state could reach the caches
+        unusual = run()
+    with torch.no_grad():
+        without_gradients = run()
+    np.testing.assert_array_equal([unusual, without_gradients], 2 * [run()])
 
 
 @pytest.mark.slow
@@ -484,7 +497,7 @@ def test_first_pretrained_vgg_ignores_the_torch_state_of_the_caller(network):
 
 @pytest.mark.slow
 def test_stylizer_is_pickled_without_its_network():
-    stylizer = Stylizer(STYLE, init="other.png", **FAST)
+    stylizer = Stylizer(STYLE, init="other.png", **LEAN)
     unused = pickle.dumps(stylizer)
     expected = stylizer(PHOTO)
     for pickled in (unused, pickle.dumps(stylizer)):
@@ -494,7 +507,7 @@ def test_stylizer_is_pickled_without_its_network():
 
 class LabeledStylizer(Stylizer):
     def __init__(self, label):
-        super().__init__(STYLE, init="other.png", recolor_style=True, **FAST)
+        super().__init__(STYLE, init="other.png", recolor_style=True, **LEAN)
         self.label = label
 
 
@@ -566,7 +579,7 @@ def test_every_path_argument_is_read_alike(path, tmp_path, monkeypatch):
     blocks.pretrained_vgg(path("~/vgg.safetensors"))
 
     photo, style = path("~/photo.png"), path("~/style.png")
-    keywords = FAST | {"preset": path("~/a.toml")}
+    keywords = LEAN | {"preset": path("~/a.toml")}
     stylizer = Stylizer(style, **keywords)
     output = stylize(photo, style, path("~/out/a.png"), **keywords)
     np.testing.assert_array_equal(stylizer(photo), read_stack(output)[0])
@@ -583,8 +596,8 @@ def test_letterboxed_keyframe_as_the_style_matches_the_command(style):
     painting[:4] = painting[-4:] = 0
     for name, image in {"1": painting, "copy": painting, "flipped": painting[::-1]}.items():
         write_png(Path(f"{name}.png"), image)
-    output = stylize("frames", style, "out/", keyframes="1.png", **FAST)
-    stylizer = Stylizer(style, **FAST)
+    output = stylize("frames", style, "out/", keyframes="1.png", **LEAN)
+    stylizer = Stylizer(style, **LEAN)
     still = stylizer(PHOTO)
     results = stylizer.video(FRAMES, keyframes={1: painting})
     np.testing.assert_array_equal([*results], read_stack(output))
@@ -592,7 +605,7 @@ def test_letterboxed_keyframe_as_the_style_matches_the_command(style):
 
 
 def test_keyframes_do_not_discard_the_prepared_styles(loaded_models):
-    stylizer = Stylizer(STYLE, **FAST)
+    stylizer = Stylizer(STYLE, **LEAN)
     stylizer(PHOTO)
     loaded_models.clear()
     list(stylizer.video([PHOTO], keyframes={0: 255 - PHOTO}))
@@ -605,14 +618,14 @@ def test_graded_keyframe_is_used_and_an_unedited_one_skipped_by_the_command(grad
     graded = (FRAMES[0] + np.array([grade, grade, -grade])).clip(0, 255).astype(np.uint8)
     keyframes = {0: graded, 1: FRAMES[1]}
     files = [write_png(Path(f"{index}.png"), image) for index, image in keyframes.items()]
-    expected = read_stack(stylize("frames", "style.png", "out/", keyframes=files, **FAST))
-    results = [*Stylizer(STYLE, **FAST).video(FRAMES, keyframes={0: graded})]
+    expected = read_stack(stylize("frames", "style.png", "out/", keyframes=files, end="3f", **LEAN))
+    results = [*Stylizer(STYLE, **LEAN).video(FRAMES[:3], keyframes={0: graded})]
     np.testing.assert_array_equal(results, expected)
     np.testing.assert_array_equal(results[0], graded)
 
 
 def test_stylizer_obeys_an_unedited_keyframe():
-    (result,) = Stylizer(STYLE, **FAST).video(FRAMES[:1], keyframes={0: FRAMES[0]})
+    (result,) = Stylizer(STYLE, **LEAN).video(FRAMES[:1], keyframes={0: FRAMES[0]})
     np.testing.assert_array_equal(result, FRAMES[0])
 
 
@@ -639,6 +652,6 @@ def test_frames_may_have_no_length_or_a_wrong_one(total, caplog):
     frame = procedural_image(32, 32, seed=1)
     paintings = {0: frame[::-1], 1: 255 - frame}
     frames = tqdm((frame for _ in range(2)), total=total, disable=True)
-    *_, last = Stylizer([], preset="draft").video(frames, keyframes=paintings)
+    *_, last = Stylizer([], **LEAN).video(frames, keyframes=paintings)
     np.testing.assert_allclose(last, paintings[1], atol=1)
     assert "outside the video" not in caplog.text

@@ -27,6 +27,7 @@ from tests.pipeline.helpers import (
     track_only,
     write_png,
 )
+from tests.stylizer.helpers import SKIPPED_STAGES
 from tests.tracking.helpers import COLORS, draw, find, replace_models, write_video
 from vidstyle import Stylizer, UsageError, WeightsError, cli, stylize, stylize_batch
 from vidstyle.config.object_names import CLASS_NAMES
@@ -137,10 +138,7 @@ def test_pixel_and_name_select_together(searches, tmp_path, monkeypatch):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("select", ["person", "10,26"])
-@pytest.mark.parametrize("saved_count", [1, 5, 7, 19])
-def test_killed_job_resumes_with_the_same_masks(
-    select, saved_count, searches, tmp_path, monkeypatch
-):
+def test_killed_job_resumes_with_the_same_masks(select, searches, tmp_path, monkeypatch):
     """The tracker drifts, so a mask depends on the frame from which the tracker has started."""
 
     def drift(first, mask, frames, _):
@@ -158,15 +156,15 @@ def test_killed_job_resumes_with_the_same_masks(
     )
     video = write_video(tmp_path / "in.mkv", edit_film(4))
     settings = fast_settings(select=[select])
-    whole, killed = (Job(video, (), tmp_path / name, settings) for name in ("a.mp4", "b.mp4"))
-    track_only(whole)
-    search_count = len(searches)
-    with patch.object(MaskDirectory, "write", write_and_kill), pytest.raises(KeyboardInterrupt):
-        track_only(killed)
-    track_only(killed)
-    expected, resumed = ([file.read_bytes() for file in list_masks(job)] for job in (whole, killed))
-    assert resumed == expected
-    assert len(searches) <= 2 * search_count + 2
+    whole = Job(video, (), tmp_path / "whole.mp4", settings)
+    expected, search_count = [file.read_bytes() for file in track_only(whole)], len(searches)
+    for saved_count in 1, 5, 7, 19:
+        searches.clear()
+        killed = Job(video, (), tmp_path / f"{saved_count}.mp4", settings)
+        with patch.object(MaskDirectory, "write", write_and_kill), pytest.raises(KeyboardInterrupt):
+            track_only(killed)
+        assert [file.read_bytes() for file in track_only(killed)] == expected, saved_count
+        assert len(searches) <= search_count + 2
 
 
 def test_preview_searches_its_frame_once(searches, tmp_path):
@@ -233,7 +231,7 @@ def test_input_without_the_object_fails_before_stylization(searches, tmp_path, m
 def test_person_between_two_searches_is_reported_with_a_frame(fps, searches, tmp_path):
     images = [draw("lorry", *["ann"] * (index == fps // 2)) for index in range(fps + 1)]
     video, style = write_video(tmp_path / "in.mkv", images, fps), make_style(tmp_path / "s.png")
-    keywords = {"select": "person", **FAST_KEYWORDS}
+    keywords = {"select": "person", **FAST_KEYWORDS, **SKIPPED_STAGES}
     with pytest.raises(UsageError, match=f"person too briefly.*--start {fps // 2}f"):
         stylize(video, style, tmp_path / "out.mp4", **keywords)
     stylize(video, style, tmp_path / "out.mp4", start=f"{fps // 2}f", **keywords)

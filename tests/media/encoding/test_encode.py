@@ -320,7 +320,8 @@ def test_memory_does_not_grow_with_an_animation(tmp_path: Path, suffix: str) -> 
         for index in range(100):
             pages = Path("/proc/self/statm").read_text().split()[1]
             sizes.append(int(pages) * os.sysconf("SC_PAGE_SIZE"))
-            yield Frame(index, Fraction(index, 25), image + index)
+            # Only two colours, since a GIF searches its palette for each pixel of a new colour.
+            yield Frame(index, Fraction(index, 25), image + 100 * (index % 2))
 
     write_animation(
         tmp_path / f"a{suffix}", read_frames, [Fraction(index, 25) for index in range(100)], info

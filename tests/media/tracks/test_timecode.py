@@ -80,6 +80,11 @@ def make_camera_clip(directory: Path, reel: str = "A001") -> Path:
     return path
 
 
+@pytest.fixture(scope="module")
+def camera_clip(tmp_path_factory):
+    return make_camera_clip(tmp_path_factory.mktemp("camera"))
+
+
 @pytest.mark.parametrize("suffix", [".mov", ".mp4", ".mkv", ".webm"])
 @pytest.mark.parametrize(
     ("settings", "timecodes"),
@@ -90,8 +95,10 @@ def make_camera_clip(directory: Path, reel: str = "A001") -> Path:
         ({"start": "3f", "fps": 15}, set()),
     ],
 )
-def test_output_conforms_to_the_camera_clip(suffix, settings, timecodes, tmp_path, caplog):
-    output = convert(make_camera_clip(tmp_path), tmp_path / f"a{suffix}", **settings)
+def test_output_conforms_to_the_camera_clip(
+    camera_clip, suffix, settings, timecodes, tmp_path, caplog
+):
+    output = convert(camera_clip, tmp_path / f"a{suffix}", **settings)
     assert read_tag(output, "timecode") == timecodes
     assert read_tag(output, "reel_name") == {"A001"}
     assert ("the timecode" in caplog.text) == (not timecodes)

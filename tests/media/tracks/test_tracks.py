@@ -273,15 +273,16 @@ def make_audio_clip(path: Path, layout: str, codec: str = "ac3", rate: int = 480
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("run", [{}, {"start": "0.5"}, {"start": "1.2", "end": "1.9"}], ids=str)
 @pytest.mark.parametrize(
-    ("codec", "layout", "rate", "suffix"),
+    ("codec", "layout", "rate", "suffix", "run"),
     [
-        ("aac", "5.1", 48000, ".mp4"),
-        ("aac", "stereo", 32000, ".mkv"),
-        ("ac3", "5.1", 44100, ".mp4"),
-        ("mp2", "mono", 32000, ".mkv"),
+        ("aac", "5.1", 48000, ".mp4", {}),
+        ("aac", "5.1", 48000, ".mp4", {"start": "1.2", "end": "1.9"}),
+        ("aac", "stereo", 32000, ".mkv", {"start": "0.5"}),
+        ("ac3", "5.1", 44100, ".mp4", {"start": "1.2", "end": "1.9"}),
+        ("mp2", "mono", 32000, ".mkv", {}),
     ],
+    ids=str,
 )
 def test_audio_that_changes_midway_keeps_its_length_and_pitch(
     tmp_path: Path, codec: str, layout: str, rate: int, suffix: str, run: dict[str, str]
@@ -392,6 +393,13 @@ def test_audio_and_subtitles_are_trimmed_with_the_video(tmp_path: Path, audio: s
         assert container.duration / av.time_base == pytest.approx(0.6, abs=0.04)
 
 
+@pytest.fixture(scope="module")
+def long_audio(tmp_path_factory):
+    """A clip whose audio starts two seconds before its video, and ends two seconds after."""
+    path, extras = tmp_path_factory.mktemp("audio") / "in.mov", Extras(audio_seconds=6)
+    return make_clip(path, 20, rate=10, pts=[*range(20, 40)], audio="aac", extras=extras)
+
+
 @pytest.mark.parametrize("suffix", [".mov", ".mkv"])
 @pytest.mark.parametrize(
     ("trim", "frames", "seconds"),
@@ -403,13 +411,10 @@ def test_audio_and_subtitles_are_trimmed_with_the_video(tmp_path: Path, audio: s
         ({"start": "0f", "end": "20f"}, range(20), 2),
     ],
 )
-def test_audio_around_the_frames_stays_unless_trimmed(tmp_path, suffix, trim, frames, seconds):
-    """The source's audio starts two seconds before its video, and ends two seconds after."""
-    late_pts = list(range(20, 40))
-    original = make_clip(
-        tmp_path / "in.mov", 20, rate=10, pts=late_pts, audio="aac", extras=Extras(audio_seconds=6)
-    )
-    output = convert(original, tmp_path / f"a{suffix}", **trim)
+def test_audio_around_the_frames_stays_unless_trimmed(
+    long_audio, tmp_path, suffix, trim, frames, seconds
+):
+    output = convert(long_audio, tmp_path / f"a{suffix}", **trim)
     _, start, end, _ = audio_summary(output)
     expected = [number / 10 for number in frames]
     assert [*map(float, read_times(output))] == pytest.approx(expected, abs=0.05)

@@ -44,10 +44,9 @@ def create_job(source, **keywords):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("run", SELECTIONS, ids=str)
 @pytest.mark.parametrize("kind", ["video", "directory"])
 @pytest.mark.parametrize("timing", TIMINGS)
-def test_mask_stays_on_its_object(timing, kind, run, tmp_path, caplog):
+def test_mask_stays_on_its_object(timing, kind, tmp_path, caplog):
     """A directory has one mask for each frame. A video may instead be right by the clock."""
     masks = tmp_path / "masks.mkv"
     if kind == "video":
@@ -56,10 +55,13 @@ def test_mask_stays_on_its_object(timing, kind, run, tmp_path, caplog):
         masks.mkdir()
         for index, number in enumerate(TIMINGS[timing]):
             write_png(masks / f"{index}.png", draw_bar(number))
-    inputs = JobInputs(prepare_job(create_job(record(tmp_path, timing), mask=[str(masks)], **run)))
-    for frame in inputs.source.frames():
-        mask = inputs.open_schedule(0, inputs.masks).at(frame).masks[0, 0].numpy()
-        np.testing.assert_array_equal(mask > 0.5, frame.rgb[..., 1] > 127)
+    video = record(tmp_path, timing)
+    for run in SELECTIONS:
+        inputs = JobInputs(prepare_job(create_job(video, mask=[str(masks)], **run)))
+        schedule = inputs.open_schedule(0, inputs.masks)
+        for frame in inputs.source.frames():
+            mask = schedule.at(frame).masks[0, 0].numpy()
+            np.testing.assert_array_equal(mask > 0.5, frame.rgb[..., 1] > 127)
     assert not caplog.messages
 
 
@@ -75,8 +77,9 @@ def assert_paired(source, masks, **run):
     job = create_job(source, mask=[str(masks)], **run)
     check_inputs(job)
     inputs = JobInputs(prepare_job(job))
+    schedule = inputs.open_schedule(0, inputs.masks)
     for frame in inputs.source.frames():
-        mask = inputs.open_schedule(0, inputs.masks).at(frame).masks[0, 0].numpy()
+        mask = schedule.at(frame).masks[0, 0].numpy()
         np.testing.assert_array_equal(mask > 0.5, frame.rgb[..., 1] > 127)
 
 
@@ -130,22 +133,23 @@ def test_one_mask_per_stylized_frame_is_refused(fps, tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.skipif(not shutil.which("ffmpeg"), reason="needs the ffmpeg command")
-@pytest.mark.parametrize("run", SELECTIONS, ids=str)
 @pytest.mark.parametrize("timing", TIMINGS)
-def test_frames_that_ffmpeg_extracts_are_paired_by_time(timing, run, tmp_path):
+def test_frames_that_ffmpeg_extracts_are_paired_by_time(timing, tmp_path):
     video = record(tmp_path, timing)
     (masks := tmp_path / "masks").mkdir()
     subprocess.run(["ffmpeg", "-v", "error", "-i", video, masks / "%04d.png"], check=True)
     assert len([*masks.iterdir()]) > len(TIMINGS[timing]) + 1
-    assert_paired(video, masks, **run)
+    for run in SELECTIONS:
+        assert_paired(video, masks, **run)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("run", SELECTIONS, ids=str)
-def test_masks_that_fill_the_duration_are_paired_by_time(run, tmp_path, caplog):
+def test_masks_that_fill_the_duration_are_paired_by_time(tmp_path, caplog):
     shown = {slot: slot - (slot % 5 == 3) for slot in range(COUNT)}
     masks = write_bars(tmp_path / "masks", shown)
-    assert_paired(record(tmp_path, "dropped frames"), masks, **run)
+    video = record(tmp_path, "dropped frames")
+    for run in SELECTIONS:
+        assert_paired(video, masks, **run)
     assert not caplog.messages
 
 
@@ -351,16 +355,15 @@ def record_late(directory, rate, delay_ms, jitter_ms=0):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("run", [{}, {"start": "7f", "fps": 12}], ids=str)
 @pytest.mark.parametrize(
     ("rate", "delay_ms", "repeats"),
     [(30, 100, 3), (30, 100, 0), (25, 19, 0), (25, 20, 1), (60, 80, 5)],
 )
-def test_masks_may_fill_the_time_before_a_late_video(
-    rate, delay_ms, repeats, run, tmp_path, caplog
-):
+def test_masks_may_fill_the_time_before_a_late_video(rate, delay_ms, repeats, tmp_path, caplog):
     masks = write_bars(tmp_path / "masks", dict(enumerate([0] * repeats + [*range(20)], 1)))
-    assert_paired(record_late(tmp_path, rate, delay_ms), masks, **run)
+    video = record_late(tmp_path, rate, delay_ms)
+    for run in {}, {"start": "7f", "fps": 12}:
+        assert_paired(video, masks, **run)
     assert not caplog.messages
 
 
