@@ -326,7 +326,8 @@ def test_memory_does_not_grow_with_an_animation(tmp_path: Path, suffix: str) -> 
     write_animation(
         tmp_path / f"a{suffix}", read_frames, [Fraction(index, 25) for index in range(100)], info
     )
-    assert max(sizes) - sizes[10] < 20 * image.nbytes
+    for one_pass in np.reshape(sizes, (-1, 100)):  # a GIF allocates a table between its two passes
+        assert max(one_pass) - one_pass[10] < 20 * image.nbytes
 
 
 @pytest.mark.parametrize("suffix", [".gif", ".webp", ".apng"])
