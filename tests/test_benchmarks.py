@@ -12,8 +12,7 @@ from benchmarks import ageing, cost, features, methods, occlusion
 from benchmarks.styles import SAMPLES
 from tests.clips import make_clip
 from tests.helpers import PANORAMA, panning
-from tests.pipeline.helpers import FAST_KEYWORDS, fast_keywords, fast_toml
-from tests.stylizer.helpers import SKIPPED_STAGES
+from tests.pipeline.helpers import FAST_KEYWORDS, SKIPPED_STAGES, fast_keywords, fast_toml
 from vidstyle import Stylizer
 from vidstyle.cli import main as run_vidstyle
 from vidstyle.config.loading import is_built_in, preset_values

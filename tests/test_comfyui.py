@@ -13,9 +13,8 @@ import torch
 from stylization import stylize, stylize_images
 
 from tests.clips import make_clip, moving
-from tests.pipeline.helpers import fast_toml
+from tests.pipeline.helpers import SKIPPED_STAGES, fast_toml
 from tests.scenes import procedural_image
-from tests.stylizer.helpers import SKIPPED_STAGES
 from vidstyle import __version__
 from vidstyle.config.settings import Settings
 from vidstyle.errors import MediaError, OutOfMemoryError, UsageError

@@ -11,13 +11,13 @@ import vidstyle
 from tests.pipeline.helpers import (
     FAST_KEYWORDS,
     FRAMES,
+    SKIPPED_STAGES,
     Recorder,
     fast_flags,
     make_style,
     make_video,
 )
 from tests.scenes import procedural_image
-from tests.stylizer.helpers import SKIPPED_STAGES
 from vidstyle import Stylizer, stylize
 from vidstyle.cli import main
 from vidstyle.errors import OutOfMemoryError, VidstyleError, translate_memory_errors

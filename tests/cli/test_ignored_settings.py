@@ -7,8 +7,7 @@ import numpy as np
 import pytest
 
 from tests.clips import make_clip, moving
-from tests.pipeline.helpers import FAST_KEYWORDS, read_stack, write_png
-from tests.stylizer.helpers import SKIPPED_STAGES
+from tests.pipeline.helpers import FAST_KEYWORDS, SKIPPED_STAGES, read_stack, write_png
 from vidstyle import Stylizer, cli, stylize
 
 VIDEO_FLAGS = (

@@ -14,13 +14,13 @@ import torch
 
 from tests.pipeline.helpers import (
     FAST_KEYWORDS,
+    SKIPPED_STAGES,
     fast_flags,
     make_style,
     make_take,
     read_files,
     read_stack,
 )
-from tests.stylizer.helpers import SKIPPED_STAGES
 from vidstyle import ProgressBar, cli, stylize
 from vidstyle.device import resolve_device, suggest_cpu
 from vidstyle.errors import MediaError, UsageError

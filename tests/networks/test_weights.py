@@ -17,6 +17,7 @@ from safetensors.torch import load_file, save_file
 
 from tests.conftest import configure_hub
 from tests.pipeline.helpers import (
+    SKIPPED_STAGES,
     Interrupted,
     Recorder,
     fast_keywords,
@@ -25,7 +26,6 @@ from tests.pipeline.helpers import (
     make_video,
     read_fingerprint,
 )
-from tests.stylizer.helpers import SKIPPED_STAGES
 from vidstyle import Stylizer, cli, stylize
 from vidstyle.config.settings import Settings
 from vidstyle.errors import OutOfMemoryError, WeightsError

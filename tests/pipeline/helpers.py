@@ -41,13 +41,9 @@ FAST_KEYWORDS = {
     "keyframe_iterations": 1,
 }
 """Shallow layers, and one optimiser step per frame."""
-CHEAP_KEYWORDS = FAST_KEYWORDS | {
-    "color_transfer": False,
-    "saliency": False,
-    "coarse_to_fine": False,
-    "network_width": "full",
-    "frame_iterations": 0,
-}
+SKIPPED_STAGES = {"color_transfer": False, "saliency": False, "frame_iterations": 0}
+"""Saves DINOv2, the full VGG, the transport of the palette, and the steps between keyframes."""
+CHEAP_KEYWORDS = FAST_KEYWORDS | SKIPPED_STAGES | {"coarse_to_fine": False, "network_width": "full"}
 """A third of the cost of `FAST_KEYWORDS`: no DINOv2, no pruning, and steps only on keyframes.
 
 The strokes still depend on the style, the seed and the earlier frames. A test that needs no strokes

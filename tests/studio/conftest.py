@@ -6,8 +6,7 @@ from functools import partial
 
 import pytest
 
-from tests.pipeline.helpers import fast_keywords
-from tests.stylizer.helpers import SKIPPED_STAGES
+from tests.pipeline.helpers import SKIPPED_STAGES, fast_keywords
 from vidstyle.config.loading import is_built_in, preset_values
 
 FAST_SETTINGS = fast_keywords(working_size=128)  # halves the sides of the larger clips

@@ -16,9 +16,14 @@ from PIL import Image
 from tqdm import tqdm
 
 import vidstyle
-from tests.pipeline.helpers import fast_keywords, make_symlink, read_stack, write_png
+from tests.pipeline.helpers import (
+    SKIPPED_STAGES,
+    fast_keywords,
+    make_symlink,
+    read_stack,
+    write_png,
+)
 from tests.scenes import procedural_image
-from tests.stylizer.helpers import SKIPPED_STAGES
 from tests.temporal.portraits import OTHER_PORTRAIT
 from vidstyle import (
     BatchError,

@@ -19,6 +19,7 @@ from benchmarks.styles import SAMPLES
 from tests.clips import read_frames
 from tests.pipeline.helpers import (
     FAST_KEYWORDS,
+    SKIPPED_STAGES,
     fast_settings,
     list_masks,
     make_style,
@@ -27,7 +28,6 @@ from tests.pipeline.helpers import (
     track_only,
     write_png,
 )
-from tests.stylizer.helpers import SKIPPED_STAGES
 from tests.tracking.helpers import COLORS, draw, find, replace_models, write_video
 from vidstyle import Stylizer, UsageError, WeightsError, cli, stylize, stylize_batch
 from vidstyle.config.object_names import CLASS_NAMES
