@@ -41,8 +41,8 @@ def pytest_itemcollected(item: pytest.Function) -> None:
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Starts the longest files first, so that neither core waits for the other at the end."""
-    longest = {"ablation", "cluster", "in_memory", "long_takes", "properties", "readme", "studio"}
-    longest |= {"workers"}
+    longest = {"chunks", "cluster", "conform", "device", "experiments", "in_memory", "long_takes"}
+    longest |= {"migration", "properties", "readme", "revisions", "shots", "studio", "workers"}
     items.sort(key=lambda item: item.path.stem.removeprefix("test_") not in longest)
 
 
