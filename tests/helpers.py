@@ -1,9 +1,10 @@
 """Small shots, and a fast engine that stylizes them."""
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from fractions import Fraction
 from functools import partial
 from typing import Any
+from unittest.mock import patch
 
 import numpy as np
 
@@ -15,6 +16,13 @@ from vidstyle.types import Frame, ImageArray
 
 SIZE = 64, 96
 RED = 250, 10, 10
+NO_SUBJECTS = {"saliency": False, "preserve_skin": 0}
+"""Saves the search for people, captions and salient objects."""
+SHALLOW = {
+    "style_layers": ["relu1_1", "relu2_1", "relu3_1"],
+    "content_layers": ["relu2_1", "relu3_1"],
+}
+"""The default layers without the deepest, which take most of the time to prune and to run."""
 
 
 def random_blocks(seed: int, size: tuple[int, int] = SIZE, block_size: int = 8) -> Any:
@@ -46,6 +54,31 @@ def make_engine(*styles: ImageArray, **keywords: object) -> Engine:
     # The engine's tests measure the images, and their thresholds were chosen with these values.
     overrides = {"iterations": 3, "keyframe_iterations": 2, "content_layers": ["relu2_1"]}
     return Engine(styles or [STYLE], fast_settings(**overrides | keywords))
+
+
+def make_plain_engine(*styles: ImageArray, **keywords: object) -> Engine:
+    """Returns a fast engine that treats all parts of a frame as scenery."""
+    return make_engine(*styles, **NO_SUBJECTS | keywords)
+
+
+def make_bare_engine(*styles: ImageArray, **keywords: object) -> Engine:
+    """Returns the fastest engine, for tests that do not measure strokes."""
+    steps = {"iterations": 1, "keyframe_iterations": 1, "frame_iterations": 0}
+    return make_plain_engine(*styles, **steps | {"patches": False} | keywords)
+
+
+def analyze_frames(engine: Engine, frames: list[Frame], read: Callable[..., Any]) -> list[Any]:
+    """Returns what `read` takes from the analysis of each frame. Nothing is stylized."""
+    values: list[Any] = []
+
+    def record(intervals, *_):
+        for interval in intervals:
+            values.extend(map(read, interval.frames))
+        yield from ()
+
+    with patch("vidstyle.temporal.driver._add_keyframes", record):
+        assert not [*engine.stylize_shot(frames)]
+    return values
 
 
 def stack_images(results: Iterable[StylizedFrame]) -> Any:

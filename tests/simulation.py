@@ -85,6 +85,8 @@ class FakeDevice(TorchDispatchMode):
     def __init__(self, backend):
         super().__init__()
         self.backend = backend
+        self.faults = {backend}
+        """The backends whose broken operators and dtypes are refused."""
         self.counts = Counter()
         self.convolution_shapes = set()
         self.generator = torch.Generator().manual_seed(0)
@@ -137,8 +139,9 @@ class FakeDevice(TorchDispatchMode):
             ]
             assert not cpu_tensors, f"{operator} mixes devices"
             self.counts["operators"] += 1
-            fails = fails_on_cuda if self.backend == "cuda" else fails_on_mps
-            assert not fails(operator, args), f"{operator} fails on {self.backend}"
+            for backend in self.faults:
+                fails = fails_on_cuda if backend == "cuda" else fails_on_mps
+                assert not fails(operator, args), f"{operator} fails on {backend}"
         if operator is aten.copy_.default:
             is_fake = isinstance(args[0], FakeTensor)
         else:
@@ -167,7 +170,7 @@ class FakeDevice(TorchDispatchMode):
         def wrap(value):
             if not is_fake or not isinstance(value, torch.Tensor):
                 return value
-            assert self.backend == "cuda" or value.dtype not in BROKEN_DTYPES_ON_MPS, (
+            assert "mps" not in self.faults or value.dtype not in BROKEN_DTYPES_ON_MPS, (
                 f"{operator} returns {value.dtype}"
             )
             if id(value) in wrappers:  # an in-place operator returns the same tensor

@@ -8,7 +8,7 @@ import pytest
 
 from benchmarks.metrics import measure
 from benchmarks.styles import SAMPLES
-from tests.helpers import stack_images, to_frames
+from tests.helpers import NO_SUBJECTS, SHALLOW, stack_images, to_frames
 from tests.nst.helpers import content_error
 from vidstyle import Stylizer
 from vidstyle.blocks import gram, gram_loss
@@ -29,11 +29,19 @@ TINTED = PHOTO[:, :64].copy()
 TINTED[12:36, 16:48] = 0.6 * TINTED[12:36, 16:48] + 0.4 * FACE[12:36, 16:48]
 CLIPS = {
     "tint": [PHOTO[:, :64], TINTED, PHOTO[:, :64]],
-    "still": [resize(read_style(SAMPLES / "photo.jpg"), (106, 160))],
+    "still": [resize(read_style(SAMPLES / "photo.jpg"), (64, 96))],
     "pan": [PHOTO[:, left : left + 64] for left in (0, 8)],
     "flicker": [PHOTO[:, :64], FACE, PHOTO[:, :64]],  # no keyframe shows the face
 }
-PRESETS = {"ruder": {"iterations": 10, "keyframe_iterations": 10, "model": "vgg16"}, "balanced": {}}
+PRESETS = {
+    "ruder": {"iterations": 10, "keyframe_iterations": 10, "model": "vgg16"},
+    "balanced": NO_SUBJECTS,
+}
+
+
+@cache
+def get_stylizer(preset, **keywords):
+    return Stylizer(STYLE, preset=preset, cuts="none", **PRESETS[preset], **keywords)
 
 
 @cache
@@ -44,8 +52,7 @@ def stylize(preset, clip, without, **keywords):
     def construct_without(self, network, layers, terms):
         construct(self, network, layers, {key: terms[key] for key in terms if key != without})
 
-    stylizer = Stylizer(STYLE, preset=preset, cuts="none", **PRESETS[preset], **keywords)
-    results = stylizer.video(CLIPS[clip])
+    results = get_stylizer(preset, **keywords).video(CLIPS[clip])
     first = [] if clip == "still" else [next(results)]
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(Objective, "__init__", construct_without)
@@ -99,7 +106,7 @@ def test_temporal_loss_keeps_the_strokes_beside_new_pixels():
 def test_temporal_loss_lowers_the_warping_error_of_real_footage(monkeypatch):
     """Every step changes all pixels, so only this loss holds the strokes."""
     frames = [*islice(open_source(SAMPLES / "cockatoo.mp4").downscale(64).frames(), 6)]
-    stylizer = Stylizer(STYLE, keyframe_interval=1, keyframe_iterations=6)
+    stylizer = Stylizer(STYLE, keyframe_interval=1, keyframe_iterations=6, **NO_SUBJECTS, **SHALLOW)
     errors = []
     for build_term in TERMS["temporal"], lambda tile: None:
         monkeypatch.setitem(TERMS, "temporal", build_term)
@@ -134,7 +141,7 @@ def test_occlusion_mask_frees_pixels_from_the_temporal_loss():
         return flow
 
     steps = {"iterations": 3, "keyframe_iterations": 10}
-    overrides = {**steps, "temporal_weight": 300, "model": "vgg16"}
+    overrides = {**steps, "temporal_weight": 300, "model": "vgg16", **SHALLOW}
     engine = Engine([STYLE], Settings.load("ruder", **overrides))
     engine.flow_estimator = engine.flow_estimator._replace(estimate=estimate_flow)
     first, last = stack_images(engine.stylize_shot(to_frames(CLIPS["pan"])))

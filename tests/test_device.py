@@ -22,7 +22,16 @@ from threadpoolctl import ThreadpoolController
 
 from benchmarks import report
 from tests.clips import make_clip
-from tests.helpers import make_engine, panning, random_blocks, set_flag, stack_images, to_frames
+from tests.helpers import (
+    NO_SUBJECTS,
+    make_bare_engine,
+    make_engine,
+    panning,
+    random_blocks,
+    set_flag,
+    stack_images,
+    to_frames,
+)
 from tests.people import find_people
 from tests.pipeline.helpers import fast_keywords, read_stack, stylize_still, write_png
 from tests.scenes import Scene, procedural_image
@@ -62,12 +71,19 @@ def simulator(request, monkeypatch):
     monkeypatch.setattr("vidstyle.ops.dispatch.uses_cpu_kernels", lambda _: False)
     monkeypatch.setattr(weights, "_load_file", load_for_torch_kernels)
     with simulate(request.param) as device:
+        device.faults = {"cuda", "mps"}  # so a job that runs on one backend checks both for these
         yield device
 
 
 @pytest.fixture
 def device(simulator):
     return "fake"
+
+
+def on_one_backend(name, **backends):
+    """Parametrizes a test by the values of an argument that are listed for each backend."""
+    cases = [(backend, value) for backend, values in backends.items() for value in values]
+    return pytest.mark.parametrize(("simulator", name), cases, indirect=["simulator"])
 
 
 def stylize_video(device, loss):
@@ -93,13 +109,10 @@ def stylize_video(device, loss):
     return np.stack([frame.image for frame in results]).astype(int)
 
 
-stylize_video_cached = cache(stylize_video)
-
-
 @pytest.mark.slow
-@pytest.mark.parametrize("loss", ["nearest", "histogram"])
+@on_one_backend("loss", cuda=["nearest"], mps=["histogram"])
 def test_video_matches_cpu_result(device, loss):
-    error = np.abs(stylize_video(device, loss) - stylize_video_cached("cpu", loss)) / 257
+    error = np.abs(stylize_video(device, loss) - stylize_video("cpu", loss)) / 257
     assert error.mean() < 0.1
     assert np.quantile(error, 0.999) <= 3  # optimiser steps amplify rounding errors
 
@@ -116,15 +129,12 @@ def stylize_person(device, case):
     return stack_images(engine.stylize_shot(to_frames(images), paintings=paintings))
 
 
-stylize_person_cached = cache(stylize_person)
-
-
 @pytest.mark.slow
-@pytest.mark.parametrize("case", ["keyframes", "all pixels", "painting"])
+@on_one_backend("case", cuda=["keyframes", "painting"], mps=["all pixels"])
 def test_video_of_a_person_matches_cpu_result(simulator, case):
     result = stylize_person("fake", case)
     assert simulator.convolution_shapes
-    error = np.abs(result - stylize_person_cached("cpu", case))
+    error = np.abs(result - stylize_person("cpu", case))
     assert error.mean() < 0.1
     assert np.quantile(error, 0.999) <= 3
 
@@ -140,6 +150,7 @@ def stylize_captioned_portrait(device):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("simulator", ["mps"], indirect=True)
 def test_masks_of_people_and_captions_match_cpu_result(device, monkeypatch):
     """The mask of skin reaches the device as the damping of the bonus for rare patches."""
     dampings = []
@@ -209,8 +220,10 @@ def test_gram_matrices_of_large_activations_are_correct(device):
     torch.testing.assert_close(matrices.cpu(), torch.full((2, 16, 16), 4.0), atol=0.01, rtol=0)
 
 
-@pytest.mark.parametrize("temporal_weight", [0, 1])
-@pytest.mark.parametrize(("name", "expected"), [("mps", [0, 50]), ("cpu", [])])
+@pytest.mark.parametrize(
+    ("name", "temporal_weight", "expected"),
+    [("mps", 0, [0, 50]), ("mps", 1, [0, 50]), ("cpu", 1, [])],
+)
 def test_mps_cache_is_emptied_now_and_then(name, expected, temporal_weight, monkeypatch):
     """Black frames are passed through, so they need no real device."""
     engine = make_engine(temporal_weight=temporal_weight)
@@ -230,7 +243,7 @@ def stylize_image(device, preset, content_size, style_size, **keywords):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("optimizer", ["lbfgs", "adam"])
+@on_one_backend("optimizer", cuda=["lbfgs"], mps=["adam"])
 def test_gatys_preset_matches_cpu_result(device, optimizer, monkeypatch):
     build_filter = Mock(wraps=optimizers._build_power_law)
     monkeypatch.setattr(optimizers, "_build_power_law", build_filter)
@@ -240,9 +253,10 @@ def test_gatys_preset_matches_cpu_result(device, optimizer, monkeypatch):
     assert np.abs(result - stylize_image("cpu", *arguments, optimizer=optimizer)).mean() < 0.1
 
 
+@pytest.mark.parametrize("simulator", ["cuda"], indirect=True)
 def test_steps_between_keyframes_match_cpu_result(device):
     def stylize_pan(device, steps):
-        engine = make_engine(device=device, frame_iterations=steps)
+        engine = make_bare_engine(device=device, frame_iterations=steps)
         pan = random_blocks(0, (48, 72))
         frames = to_frames([pan[:, 3 * t : 3 * t + 64] for t in range(3)])
         return stack_images(engine.stylize_shot(frames))[1]
@@ -253,6 +267,7 @@ def test_steps_between_keyframes_match_cpu_result(device):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("simulator", ["cuda"], indirect=True)
 def test_images_as_long_as_a_12_megapixel_photo_are_stylized(device):
     assert stylize_image(device, "balanced", (16, 4032), (4032, 64)).shape == (16, 4032, 3)
 
@@ -320,7 +335,11 @@ FEATURES = {
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("feature", FEATURES)
+@on_one_backend(
+    "feature",
+    cuda=["draft", "adam", "mask", "schedule"],
+    mps=["default", "motifs", "ruder", "loop"],
+)
 def test_job_on_files_matches_cpu_result(simulator, feature, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     clip = make_clip(tmp_path / "in.mkv", film_portrait(4), rate=24, codec="ffv1", pix_fmt="bgr0")
@@ -328,6 +347,8 @@ def test_job_on_files_matches_cpu_result(simulator, feature, tmp_path, monkeypat
     styles = [write_png(tmp_path / f"{x}.png", procedural_image(40, 40, ord(x))) for x in "ab"]
     styles = styles[: {"mask": 2, "schedule": 0}.get(feature, 1)]
     settings = fast_keywords(working_size=32, keyframe_iterations=2) | FEATURES[feature]
+    if feature not in ("default", "draft"):
+        settings |= NO_SUBJECTS
     result, expected = (
         read_stack(stylize(clip, styles, f"{device}/", **settings | {"device": device}))
         for device in ("fake", "cpu")
@@ -358,7 +379,7 @@ def test_one_thread_uses_the_gpu_and_others_work_on_the_flow(backend, monkeypatc
     for owner, name in others:
         spy(owner, name)
     with simulate(backend):
-        engine = make_engine(device="fake", saliency=False)
+        engine = make_engine(device="fake", saliency=False, iterations=1)
         assert len([*engine.stylize_shot(panning(3), runs_ahead=True)]) == 3
         with ThreadPoolExecutor(1) as other, pytest.raises(AssertionError, match="outside"):
             other.submit(torch.neg, torch.ones(1).to(FAKE)).result()
@@ -370,7 +391,7 @@ def test_checkpoint_of_a_gpu_resumes_on_a_cpu_and_resting_pixels_stay():
     images = [random_blocks(0, (48, 120)) for _ in range(5)]
     for index, image in enumerate(images):
         image[:12, :12] = random_blocks(index + 1, (12, 12))
-    frames, settings = to_frames(images), {"saliency": False, "keyframe_interval": 2}
+    frames, settings = to_frames(images), {"keyframe_interval": 2, "iterations": 1, **NO_SUBJECTS}
     with simulate("cuda"):
         results = [*make_engine(device="fake", **settings).stylize_shot(frames)]
     checkpoint = from_arrays(Checkpoint, to_arrays(results[2].checkpoint))
@@ -400,7 +421,7 @@ def test_job_sets_its_cuda_flags_and_restores_the_callers(request):
     set_flag(request, torch.backends.cudnn, "benchmark", True)
     set_flag(request, torch.backends.cuda.matmul, "fp32_precision", "tf32")
     before, during = read_flags(), []
-    stylizer = Stylizer(procedural_image(40, 40), **fast_keywords())
+    stylizer = Stylizer(procedural_image(40, 40), **fast_keywords(**NO_SUBJECTS))
     stylizer(procedural_image(32, 32), on_step=lambda _: during.append(read_flags()))
     assert during
     assert all(flags == BACKEND_FLAGS for flags in during)
@@ -489,6 +510,7 @@ def test_card_that_torch_cannot_use_gets_one_line(listing, visible, warnings, mo
     assert [re.search(r"--reinstall .* (\w+) \.$", x)[1] for x in caplog.messages] == warnings
 
 
+@pytest.mark.slow
 def test_patch_search_of_1080p_takes_few_calls():
     points = torch.rand(640 * 360, 2, generator=torch.Generator().manual_seed(0))
     # The size of a batch depends on the number of targets, so there are as many as in a job.

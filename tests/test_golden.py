@@ -14,9 +14,8 @@ from PIL import Image
 
 from benchmarks import report
 from vidstyle.config.settings import Settings
-from vidstyle.device import default_torch_state
+from vidstyle.device import default_torch_state, has_native_bfloat16
 from vidstyle.nst.levels import LevelRunner
-from vidstyle.nst.optimizers import OPTIMIZERS, lbfgs
 
 
 @pytest.mark.parametrize(
@@ -31,6 +30,7 @@ def test_result_matches_golden_file(name):
     if os.environ.get("UPDATE_GOLDEN"):
         Image.fromarray(result).save(report.GOLDEN_DIRECTORY / f"{name}.png")
     assert report.golden_difference(name, result) < report.MAX_DIFFERENCE
+    assert report.detail_change(name, result) < report.MAX_DETAIL_CHANGE
 
 
 @pytest.mark.slow
@@ -38,11 +38,10 @@ def test_golden_video_needs_the_steps_after_its_first_frame(monkeypatch):
     """The first frame has one coarse and one fine pyramid level."""
     keeps_steps = iter([True, True])
 
-    def optimize(objective, image, *options):
-        result = lbfgs(objective, image, *options)  # an optimiser has to report its steps
-        return result if next(keeps_steps, False) else image
+    def optimize(self, tile, on_step, minimize=LevelRunner._minimize):
+        return minimize(self, tile, on_step) if next(keeps_steps, False) else tile.initial
 
-    monkeypatch.setitem(OPTIMIZERS, "lbfgs", optimize)
+    monkeypatch.setattr(LevelRunner, "_minimize", optimize)
     name = "video_starry-night"
     result = report.stylize_golden_case(name, "cpu")
     first = report.read_image(report.GOLDEN_DIRECTORY / f"{name}.png")[:64]
@@ -67,11 +66,7 @@ def test_large_golden_video_needs_the_half_network_and_reaches_the_quarter(monke
 
 @pytest.mark.slow
 def test_gpu_check_fails_without_the_optimizer(monkeypatch):
-    def keep_start(objective, image, *options):
-        lbfgs(objective, image, *options)  # an optimiser has to report its steps
-        return image
-
-    monkeypatch.setitem(OPTIMIZERS, "lbfgs", keep_start)
+    monkeypatch.setattr(LevelRunner, "_minimize", lambda self, tile, on_step: tile.initial)
     name = "large-video_linocut"
     result = report.stylize_golden_case(name, "cpu")
     assert report.golden_difference(name, result) > 2 * report.choose_tolerance(name, "cuda")
@@ -126,8 +121,11 @@ def test_gpu_check_also_compares_with_tf32(float32_error, tf32_error, passes, mo
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", report.GOLDEN_CASES)
+@pytest.mark.parametrize(
+    "name", report.GOLDEN_CASES if has_native_bfloat16(torch.device("cpu")) else ["face_linocut"]
+)
 def test_healthy_cpu_passes_the_check_with_the_precision_of_a_real_job(name):
+    """Without bfloat16, the check only repeats `test_result_matches_golden_file` twice."""
     assert report.check_golden_case(name, "cpu", Settings.load())
 
 

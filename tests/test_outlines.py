@@ -7,6 +7,7 @@ import torch
 
 from benchmarks.styles import SAMPLES
 from tests.arrays import call_on_arrays
+from tests.helpers import NO_SUBJECTS, SHALLOW
 from tests.pipeline.helpers import FAST_KEYWORDS
 from vidstyle import Stylizer
 from vidstyle.config.settings import Settings
@@ -22,6 +23,7 @@ STYLE = read_style(SAMPLES / "style.jpg")
 GROUND = resize(read_style(SAMPLES / "photo.jpg"), (96, 192), "area") // 4 + 100
 BALL_COLOR = 70, 130, 190
 NO_SKIN = torch.zeros(1, 1, 1, 1)
+FASTEST = FAST_KEYWORDS | NO_SUBJECTS | {"patches": False, "frame_iterations": 0}
 
 
 def measure_distance(number):
@@ -108,9 +110,10 @@ def test_line_is_as_wide_in_a_keyframe_as_at_the_working_resolution(working_size
 @pytest.mark.parametrize("preset", ["balanced", "draft"])
 def test_fast_subject_has_an_outline_and_leaves_none_behind(preset):
     frames = [*map(draw_ball, range(6))]
+    keywords = {"preset": preset, **SHALLOW, **NO_SUBJECTS}
     plain, outlined = (
-        np.float32([*Stylizer(STYLE, preset=preset, outlines=outlines).video(frames)]).mean(axis=3)
-        for outlines in (False, True)
+        np.float32([*Stylizer(STYLE, **keywords, outlines=x).video(frames)]).mean(axis=3)
+        for x in (False, True)
     )
     rims = [np.abs(measure_distance(number)) < 1.5 for number in range(6)]
     for number in 2, 3, 4:
@@ -123,7 +126,7 @@ def test_fast_subject_has_an_outline_and_leaves_none_behind(preset):
 def test_shot_with_a_painting_gains_no_lines(styles):
     """The painting is the last frame, so the first frames are stylized before it is read."""
     frames = [resize(draw_ball(number), (32, 64)) for number in range(4)]
-    keywords = FAST_KEYWORDS | {"keyframe_interval": 2}
+    keywords = FASTEST | {"keyframe_interval": 2}
     plain, outlined = (
         [*Stylizer(styles, **keywords, outlines=x).video(frames, keyframes={3: 255 - frames[3]})]
         for x in (False, True)
@@ -139,7 +142,7 @@ def test_shot_with_a_painting_gains_no_lines(styles):
 )
 def test_lazy_shot_has_no_lines_before_a_distant_painting(painted, cut, has_lines, collect):
     frames = [resize(draw_ball(2), (32, 64))] * (painted + 2)
-    keywords = FAST_KEYWORDS | {"follow_light": False, "cuts": [f"{cut}f"]}
+    keywords = FASTEST | {"follow_light": False, "cuts": [f"{cut}f"]}
     paintings = {painted: 255 - frames[0]}
     plain, outlined = (
         next(Stylizer(STYLE, **keywords, outlines=x).video(collect(frames), keyframes=paintings))
@@ -151,6 +154,6 @@ def test_lazy_shot_has_no_lines_before_a_distant_painting(painted, cut, has_line
 @pytest.mark.slow
 def test_painting_after_a_long_shot_of_a_list_leaves_that_shot_its_lines():
     frames = [resize(draw_ball(2), (32, 64))] * 202
-    stylizer = Stylizer(STYLE, **FAST_KEYWORDS, follow_light=False, cuts=["200f"])
+    stylizer = Stylizer(STYLE, **FASTEST, follow_light=False, cuts=["200f"])
     first = next(stylizer.video(frames, keyframes={201: 255 - frames[0]}))
     np.testing.assert_array_equal(first, next(stylizer.video(frames)))

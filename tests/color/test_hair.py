@@ -5,7 +5,8 @@ import numpy as np
 import pytest
 
 from benchmarks.styles import SAMPLES
-from tests.helpers import stack_images, to_frames
+from tests.helpers import SHALLOW, stack_images, to_frames
+from tests.pipeline.helpers import FAST_KEYWORDS
 from tests.temporal.portraits import HAIR, color_head
 from vidstyle import Stylizer
 from vidstyle.config.settings import Settings
@@ -38,22 +39,28 @@ def measure_warm_fraction(frame, shift=0):
     return (red > blue + 10).mean()
 
 
-@pytest.mark.parametrize("preset", ["draft", "balanced"])
-@pytest.mark.parametrize("color", [RED, BROWN], ids=["red", "brown"])
+@pytest.fixture(scope="module")
+def draft():
+    return Stylizer(STYLE, preset="draft")
+
+
+@pytest.mark.parametrize(
+    ("color", "preset"), [(RED, "balanced"), (BROWN, "draft")], ids=["red", "brown"]
+)
 def test_hair_keeps_its_colour_in_first_frames_new_pixels_and_keyframes(color, preset):
     """The head jumps too far for the flow."""
     shifts = 0, 40, 150, 80, 84
-    video = Stylizer(STYLE, preset=preset, cuts="none").video(film(color, shifts))
+    video = Stylizer(STYLE, preset=preset, cuts="none", **SHALLOW).video(film(color, shifts))
     assert min(map(measure_warm_fraction, video, shifts, strict=True)) > 0.95
 
 
-def test_unpreserved_hair_takes_the_colours_of_the_style():
+def test_unpreserved_hair_takes_the_colours_of_the_style(draft):
     shifts = 0, 150, 80
-    video = Stylizer(STYLE, preset="draft", preserve_skin=0, cuts="none").video(film(BLACK, shifts))
-    for frame, shift in zip(video, shifts, strict=True):
+    stylizer = Stylizer(STYLE, preset="draft", preserve_skin=0, cuts="none")
+    for frame, shift in zip(stylizer.video(film(BLACK, shifts)), shifts, strict=True):
         assert measure_warm_fraction(frame, shift) < 0.05
     red_hair = color_head(RED)
-    own, painted = (Stylizer(STYLE, preset="draft", preserve_skin=x)(red_hair) for x in (1, 0))
+    own, painted = draft(red_hair), stylizer(red_hair)
     own_redness, painted_redness = (x[HAIR].mean(axis=(0, 1)) @ (1, -1, 0) for x in (own, painted))
     assert painted_redness < own_redness / 3
 
@@ -64,13 +71,13 @@ def test_black_hair_takes_the_hue_of_the_style():
     assert blue > red + 20
 
 
-def test_black_hair_in_a_saturated_style_has_no_clipped_channel():
-    hair = Stylizer(STYLE, preset="draft")(color_head(BLACK))[HAIR]
+def test_black_hair_in_a_saturated_style_has_no_clipped_channel(draft):
+    hair = draft(color_head(BLACK))[HAIR]
     assert (hair.min(axis=2) == 0).mean() < 0.1
 
 
-def test_red_hair_in_a_dim_shot_does_not_count_as_black():
-    assert measure_warm_fraction(Stylizer(STYLE, preset="draft")(color_head(RED) // 4)) > 0.8
+def test_red_hair_in_a_dim_shot_does_not_count_as_black(draft):
+    assert measure_warm_fraction(draft(color_head(RED) // 4)) > 0.8
 
 
 def test_hair_in_a_hue_that_the_style_lacks_gets_strokes_everywhere():
@@ -100,7 +107,7 @@ def test_resting_hair_that_the_first_search_has_missed_gets_its_colour(monkeypat
 
 def test_job_with_hair_resumes_exactly():
     frames = to_frames(film(RED, [0, 3, 6, 30, 60]))
-    engine = Engine([STYLE], Settings.load("draft", keyframe_interval=2))
+    engine = Engine([STYLE], Settings.load("draft", keyframe_interval=2, **FAST_KEYWORDS))
     results = [*engine.stylize_shot(frames)]
     arrays = {key: np.array(value) for key, value in to_arrays(results[2].checkpoint).items()}
     checkpoint = from_arrays(Checkpoint, arrays)

@@ -9,11 +9,12 @@ import numpy as np
 import pytest
 
 from benchmarks.styles import SAMPLES
-from tests.helpers import stack_images, to_frames
+from tests.helpers import SHALLOW, stack_images, to_frames
 from tests.people import find_people
 from tests.pipeline.helpers import FAST_KEYWORDS, fast_settings
 from tests.temporal.portraits import CALIBRATION_PORTRAIT, CHEEKS, HAIR, color_head
 from vidstyle import Stylizer
+from vidstyle.color.transfer import ShotColors
 from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
 from vidstyle.media.images.files import read_style
@@ -55,10 +56,10 @@ def measure_lab(image):
     return cv2.cvtColor(image / np.float32(255), cv2.COLOR_RGB2Lab).mean(axis=(0, 1))
 
 
-def transfer_colors(style, image):
-    engine, reference = Engine([read_sample_style(style)], Settings()), image / np.float32(255)
-    people = find_people(reference).transform(to_tensor)
-    colors = engine._create_stylizer(reference).colors
+def transfer_colors(style, image, people=None):
+    reference = image / np.float32(255)
+    people = (people or find_people(reference)).transform(to_tensor)
+    colors = ShotColors([to_tensor(read_sample_style(style))], Settings(), to_tensor(reference))
     return to_array(colors.apply(to_tensor(image), StyleBlend((1.0,)), people))
 
 
@@ -70,14 +71,15 @@ def assert_tone_is_kept(source, result, face=FACE):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("tone", MONK_TONES)
-@pytest.mark.parametrize("style", COLORED_STYLES)
-def test_color_transfer_keeps_every_tone(style, tone):
+def test_color_transfer_keeps_every_tone(tone):
     portrait = make_portrait(tone)
-    result = transfer_colors(style, portrait)
-    assert_tone_is_kept(portrait, result)
-    before, after = (measure_lab(image[FACE])[1:] for image in (portrait, result))  # a* and b*
-    allowed = np.linspace(0.9, 1.4)[:, None] * before  # a style may saturate skin, in its own hue
-    assert np.linalg.norm(allowed - after, axis=1).min() < MAX_CHROMA_SHIFT
+    people = find_people(portrait / np.float32(255))
+    for style in COLORED_STYLES:
+        result = transfer_colors(style, portrait, people)
+        assert_tone_is_kept(portrait, result)
+        before, after = (measure_lab(image[FACE])[1:] for image in (portrait, result))  # a* and b*
+        allowed = np.linspace(0.9, 1.4)[:, None] * before  # a style may saturate skin in its hue
+        assert np.linalg.norm(allowed - after, axis=1).min() < MAX_CHROMA_SHIFT, style
 
 
 @pytest.mark.slow
@@ -97,7 +99,8 @@ def test_skin_has_one_tone_in_first_frames_new_pixels_and_keyframes(style, tone,
     shifts = 0, 0, 30, -30, -30
     images = [np.roll(portrait, shift, axis=1) for shift in shifts]
     images[1] = hidden
-    results = [*Stylizer(read_sample_style(style), preset=preset, cuts="none").video(images)]
+    stylizer = Stylizer(read_sample_style(style), preset=preset, cuts="none", **SHALLOW)
+    results = [*stylizer.video(images)]
     colors = []
     for index in (0, 2, 4):
         result = np.roll(results[index], -shifts[index], axis=1)

@@ -5,7 +5,7 @@ import numpy as np
 import pytest
 
 from benchmarks.styles import SAMPLES
-from tests.helpers import make_engine, panning, stack_images
+from tests.helpers import NO_SUBJECTS, SHALLOW, make_plain_engine, panning, stack_images
 from tests.nst.helpers import smooth_noise
 from vidstyle import Stylizer
 from vidstyle.config.settings import Settings
@@ -20,7 +20,7 @@ FACE = np.s_[45:90, 105:148]
 
 
 def stylize(image, **keywords):
-    return Stylizer(SAMPLES / "style.jpg", preset="draft", **keywords)(image)
+    return Stylizer(SAMPLES / "style.jpg", preset="draft", **SHALLOW, **keywords)(image)
 
 
 def band(image, fine, coarse):
@@ -52,7 +52,7 @@ def test_face_outlasts_a_high_style_weight_but_not_a_low_content_weight():
 
 @pytest.mark.slow
 def test_strokes_grow_with_the_scale():
-    results = (stylize(PHOTO, style_scale=scale) for scale in (1, 2, 4))
+    results = (stylize(PHOTO, style_scale=scale, **NO_SUBJECTS) for scale in (1, 2, 4))
     coarseness = [band(x, 1.5, 8).std() / band(x, 0.3, 1.5).std() for x in results]
     assert np.diff(np.log(coarseness)).min() > np.log(1.15)
 
@@ -73,7 +73,7 @@ def test_large_scaled_style_keeps_its_stroke_size_within_a_million_pixels(side, 
 @pytest.mark.slow
 @pytest.mark.parametrize("width", ["auto", "pruned"])
 def test_seed_changes_the_strokes_of_every_frame(width):
-    engines = (make_engine(seed=s, network_width=width) for s in (0, 1, 1))
+    engines = (make_plain_engine(seed=s, network_width=width) for s in (0, 1, 1))
     first, second, again = (stack_images(engine.stylize_shot(panning(3))) for engine in engines)
     assert np.abs(first - second).mean(axis=(1, 2, 3)).min() > 5
     np.testing.assert_array_equal(second, again)

@@ -4,7 +4,7 @@ import cv2
 import numpy as np
 import pytest
 
-from tests.helpers import make_engine, panning, random_blocks, stack_images
+from tests.helpers import NO_SUBJECTS, make_plain_engine, panning, random_blocks, stack_images
 from vidstyle import Stylizer
 from vidstyle.config.settings import Settings
 from vidstyle.nst import schedule
@@ -32,7 +32,8 @@ def test_first_frame_and_entering_ground_get_the_grid(preset):
     frames = [TILTED[:, 8 * t :][:, :160] for t in range(7)]
     scores = []
     for motifs in False, True:
-        first, *_, last = Stylizer(GRID, preset=preset, style_weight=5, motifs=motifs).video(frames)
+        stylizer = Stylizer(GRID, preset=preset, style_weight=5, motifs=motifs, **NO_SUBJECTS)
+        first, *_, last = stylizer.video(frames)
         scores.append([measure_squareness(first), measure_squareness(last[:, -40:])])
     assert np.diff(scores, axis=0).min() > 0.08
 
@@ -40,7 +41,9 @@ def test_first_frame_and_entering_ground_get_the_grid(preset):
 @pytest.mark.slow
 def test_video_with_blended_motifs_resumes_exactly():
     frames = panning(7)
-    engine, later = (make_engine(GRID, TILTED, motifs=True, keyframe_interval=3) for _ in range(2))
+    engine, later = (
+        make_plain_engine(GRID, TILTED, motifs=True, keyframe_interval=3) for _ in range(2)
+    )
     results = [*engine.stylize_shot(frames)]
     arrays = {name: np.array(value) for name, value in to_arrays(results[3].checkpoint).items()}
     checkpoint = from_arrays(Checkpoint, arrays)

@@ -9,7 +9,7 @@ from unittest.mock import Mock, patch
 import pytest
 import torch
 
-from tests.helpers import make_engine, panning, stack_images
+from tests.helpers import make_bare_engine, make_engine, panning, stack_images
 from tests.simulation import FAKE, FakeDevice, simulate
 from vidstyle.ops import replay
 from vidstyle.ops.convert import Download, Fitted, Movable, move
@@ -172,7 +172,7 @@ def test_transfers_do_not_wait_and_an_early_read_gets_garbage(simulator):
 
 @pytest.mark.slow
 def test_graphs_end_with_their_own_engine(graphs):
-    engine = make_engine(device="fake", saliency=False)
+    engine = make_engine(device="fake", saliency=False, iterations=1, keyframe_iterations=1)
     assert len([*engine.stylize_shot(panning(4))]) == 4
     other = replayable(torch.neg)
     for _ in range(2):
@@ -187,7 +187,7 @@ def test_graphs_end_with_their_own_engine(graphs):
 
 @pytest.mark.slow
 def test_full_card_costs_the_graphs_but_not_the_job(monkeypatch):
-    engine = make_engine(device="fake", saliency=False)
+    engine = make_bare_engine(device="fake")
     expected = stack_images(engine.stylize_shot(panning(4)))
 
     def copy_paint(*arguments, function=propagation.copy_paint):

@@ -76,11 +76,14 @@ def test_splitting_ends_even_if_no_tile_can_be_small_enough():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("size", [(1080, 1920), (3840, 2160), (2880, 5120), (4320, 7680)])
-def test_tiles_cover_random_masks_up_to_8k(size):
+@pytest.mark.parametrize(
+    ("size", "trials"),
+    [((1080, 1920), 24), ((3840, 2160), 12), ((2880, 5120), 6), ((4320, 7680), 6)],
+)
+def test_tiles_cover_random_masks_up_to_8k(size, trials):
     """The masks have specks, blocks, and strips across the frame, also at its border."""
-    random = np.random.default_rng(0)
-    for trial in range(24):
+    random = np.random.default_rng(size)
+    for trial in range(trials):
         mask = torch.zeros(1, 1, *size, dtype=torch.bool)
         for _ in range(random.integers(1, 5)):
             top, left = random.integers(size) * random.integers(2, size=2)

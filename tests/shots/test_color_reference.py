@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from tests.helpers import STYLE, dissolve, make_engine, stack_images, to_frames
+from tests.helpers import STYLE, dissolve, make_bare_engine, make_engine, stack_images, to_frames
 from tests.nst.helpers import transfer_colors
 from tests.pipeline.helpers import stylize_still
 from tests.scenes import procedural_image
@@ -23,7 +23,7 @@ def test_colors_follow_a_walk_into_daylight_and_resume():
     """The change begins beyond the lookahead for the reference frame."""
     weights = np.interp(range(110), (66, 96), (0, 1))
     frames = dissolve(0.4 * PHOTO, PHOTO, weights)
-    engine = make_engine()
+    engine = make_bare_engine()
     results = list(engine.stylize_shot(frames))
     means = stack_images(results).mean(axis=(1, 2, 3))
     # An illumination gain of 0.65 prevails, so the daylight has a display gain of 2 − 0.65, on a

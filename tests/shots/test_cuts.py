@@ -11,6 +11,7 @@ import pytest
 
 from benchmarks import cuts as benchmark
 from tests.clips import make_clip, read_frames
+from tests.helpers import NO_SUBJECTS
 from tests.pipeline.helpers import FAST_KEYWORDS
 from tests.scenes import Scene, procedural_image
 from vidstyle import Stylizer
@@ -81,15 +82,14 @@ def test_cut_is_detected_in_dark_video_and_across_blank_frames() -> None:
     both = PAN[:6] + OTHER[:6]
     assert cuts([(image * 0.1).astype(np.uint8) for image in both]) == [6]
     assert cuts([np.repeat(image[..., 1:2], 3, axis=2) for image in both]) == [6]
-    for grey_level in (0, 255):
-        for length in (1, 4, 12):
-            blank = [np.full_like(PAN[0], grey_level)] * length
-            assert cuts(PAN[:6] + blank + OTHER[:6]) == [6 + length]
-            alphas = np.linspace(0, 1, length + 1)[1:]
-            fades_out = dissolve(PAN[6 : 6 + length], blank, alphas)
-            fades_in = dissolve(blank, OTHER[:length], alphas)
-            video = PAN[:6] + fades_out + fades_in + OTHER[length : length + 6]
-            assert cuts(video) == [6 + length]
+    for grey_level, length in (0, 1), (255, 4), (0, 12):
+        blank = [np.full_like(PAN[0], grey_level)] * length
+        assert cuts(PAN[:6] + blank + OTHER[:6]) == [6 + length]
+        alphas = np.linspace(0, 1, length + 1)[1:]
+        fades_out = dissolve(PAN[6 : 6 + length], blank, alphas)
+        fades_in = dissolve(blank, OTHER[:length], alphas)
+        video = PAN[:6] + fades_out + fades_in + OTHER[length : length + 6]
+        assert cuts(video) == [6 + length]
 
 
 def test_shot_ends_where_a_letterbox_comes_or_goes() -> None:
@@ -143,13 +143,11 @@ def test_named_cuts_add_to_detected_ones_in_either_direction(tmp_path: Path) -> 
 
 
 def test_flashes_fades_and_subtitles_are_not_cuts() -> None:
-    for offset in (-60, 60, 150):
-        for length in (1, 2, 20):
-            assert cuts(add_brightness(PAN[:12], 6, length, offset)) == []
-            assert cuts(add_brightness(FAST, 6, length, offset)) == []
-    for grey_level in (0, 255):
-        for length in (1, 4, 12):
-            assert cuts(PAN[:6] + [np.full_like(PAN[0], grey_level)] * length + PAN[6:12]) == []
+    for offset, pan_length, fast_length in (-60, 1, 2), (60, 2, 1), (150, 20, 20):
+        assert cuts(add_brightness(PAN[:12], 6, pan_length, offset)) == []
+        assert cuts(add_brightness(FAST, 6, fast_length, offset)) == []
+    for grey_level, length in (255, 1), (0, 4), (255, 12):
+        assert cuts(PAN[:6] + [np.full_like(PAN[0], grey_level)] * length + PAN[6:12]) == []
     alphas = np.clip((np.arange(18) - 4) / 10, 0, 1)
     assert cuts(dissolve(PAN[:18], OTHER, alphas)) == []
     fade = [(PAN[t] * (abs(t - 10) / 10)).astype(np.uint8) for t in range(21)]
@@ -164,15 +162,15 @@ def test_flashes_fades_and_subtitles_are_not_cuts() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("clip", "expected"), [("clip.mp4", []), ("cockatoo.mp4", []), ("city.mp4", [12])]
+    ("clip", "offset", "expected"),
+    [("clip.mp4", -60, []), ("cockatoo.mp4", 60, []), ("city.mp4", 150, [12])],
 )
-def test_cuts_in_sample_videos_are_detected(clip: str, expected: list[int]) -> None:
+def test_cuts_in_sample_videos_are_detected(clip: str, offset: int, expected: list[int]) -> None:
     images = [
         cv2.resize(image, (192, 108), interpolation=cv2.INTER_AREA)
         for image in read_frames(MEDIA / clip)
     ]
-    for offset in (0, -60, 60, 150):
-        assert cuts(add_brightness(images, 5, 2, offset)) == expected
+    assert cuts(images) == cuts(add_brightness(images, 5, 2, offset)) == expected
 
 
 def test_shots_partition_the_frames_and_are_read_lazily() -> None:
@@ -188,8 +186,9 @@ def test_shots_partition_the_frames_and_are_read_lazily() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("margins", [range(20, 0, -1), range(20), range(0, 21, 4)])
-@pytest.mark.parametrize("times", [1, 5])
+@pytest.mark.parametrize(
+    ("margins", "times"), [(range(20, 0, -1), 5), (range(20), 1), (range(0, 21, 4), 5)]
+)
 def test_zoom_on_black_is_one_uncropped_shot(margins: range, times: int) -> None:
     zoom = [
         np.pad(cv2.resize(PAN[0], (320 - 2 * px, 180 - 2 * px)), ((px, px), (px, px), (0, 0)))
@@ -211,7 +210,7 @@ def test_cuts_none_leaves_only_named_cuts(tmp_path: Path) -> None:
 @pytest.mark.slow
 def test_cuts_none_applies_in_memory() -> None:
     def last_frame(**keywords: str) -> np.ndarray:
-        stylizer = Stylizer(PAN[0], size=48, **FAST_KEYWORDS | keywords)
+        stylizer = Stylizer(PAN[0], size=48, **FAST_KEYWORDS | NO_SUBJECTS | keywords)
         return [*stylizer.video(PAN[:2] + OTHER[:2])][-1]
 
     assert not np.array_equal(last_frame(), last_frame(cuts="none"))

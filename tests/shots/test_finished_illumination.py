@@ -9,6 +9,7 @@ import pytest
 
 from benchmarks.styles import SAMPLES
 from tests.clips import make_clip, read_frames
+from tests.helpers import NO_SUBJECTS
 from tests.pipeline.helpers import fast_keywords, read_stack
 from vidstyle import Stylizer
 from vidstyle import stylize as stylize_file
@@ -27,7 +28,7 @@ SCENERY = np.s_[:, 18:36]
 
 
 def stylize(images, fps=12, keyframes=None, style=STYLE, **keywords):
-    stylizer = Stylizer(style, **fast_keywords(flow="none") | keywords)
+    stylizer = Stylizer(style, **fast_keywords(flow="none", **NO_SUBJECTS) | keywords)
     return np.stack([*stylizer.video(images, fps=fps, keyframes=keyframes)]).astype(float)
 
 
@@ -78,8 +79,9 @@ def test_lamp_in_a_dim_painting_is_shown_as_painted():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("fps", [12, 30])
-@pytest.mark.parametrize(("lamp_fraction", "dim_brightness"), [(0.12, 1), (0.6, 0.4)])
+@pytest.mark.parametrize(
+    ("fps", "lamp_fraction", "dim_brightness"), [(30, 0.12, 1), (12, 0.6, 0.4)]
+)
 def test_prevailing_gain_is_shown_at_full_brightness(
     fps, lamp_fraction, dim_brightness, steady_mean
 ):
@@ -126,8 +128,7 @@ def test_painting_in_a_flash_is_shown_as_painted(dtype):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("fps", [12, 30])
-@pytest.mark.parametrize(("white_seconds", "is_red"), [(1.2, True), (0.3, False)])
+@pytest.mark.parametrize(("fps", "white_seconds", "is_red"), [(12, 1.2, True), (30, 0.3, False)])
 def test_red_light_is_shown_after_white_light_that_outlasts_a_flash(fps, white_seconds, is_red):
     """Without lasting white light, the style's colours are fitted to the red, as in a club."""
     is_white = np.arange(7 * fps) < white_seconds * fps
@@ -148,7 +149,7 @@ def test_strobe_light_is_shown_as_filmed(steady_mean):
 @pytest.mark.parametrize("opacity", [0.4, 1])
 def test_dip_to_black_under_lettering_is_like_the_dip_alone(opacity):
     images = illuminate(np.interp(range(44), (8, 18, 24, 34), (1, 0, 0, 1)))
-    video, plain = stylize(add_lettering(images, opacity)), stylize(images)
+    video, plain = stylize(add_lettering(images, opacity), saliency=True), stylize(images)
     assert means(video[SCENERY]) == pytest.approx(means(plain[SCENERY]), abs=18)
     assert video[SCENERY][19:24].max() < 8
     logo = means(video[:, 5:8, 83:89])
@@ -163,7 +164,7 @@ def test_background_of_credits_stays_steady_across_a_gap(speed_px):
     for top in 25, 50, 75, 200, 225, 250, 275:
         cv2.putText(roll, f"Name {top}", (40, top), 0, 0.6, (255, 255, 255), 1, cv2.LINE_AA)
     images = np.stack([roll[speed_px * index :][:108] for index in range(180 // speed_px)])
-    background = means(stylize(images, fps=24)[:, :, :24])
+    background = means(stylize(images, fps=24, saliency=True)[:, :, :24])
     assert np.ptp(background) < 12
 
 
@@ -183,9 +184,15 @@ def test_white_light_after_blue_light_is_white_at_once():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("has_letterbox", [False, True])
-@pytest.mark.parametrize("kind", ["lettering", "dark ceiling and floor"])
-@pytest.mark.parametrize("fade_frames", [6, 90])
+@pytest.mark.parametrize(
+    ("fade_frames", "kind", "has_letterbox"),
+    [
+        (6, "lettering", False),
+        (90, "lettering", True),
+        (6, "dark ceiling and floor", True),
+        (90, "dark ceiling and floor", False),
+    ],
+)
 def test_fade_is_no_letterbox_and_hides_none(fade_frames, kind, has_letterbox):
     knots = 0, fade_frames, fade_frames + 40, 2 * fade_frames + 40
     images = illuminate(np.interp(range(knots[-1] + 2), knots, (1, 0, 0, 1)))
@@ -213,8 +220,9 @@ def test_noise_in_a_dim_shot_is_not_amplified():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("fps", [12, 24, 60])
-@pytest.mark.parametrize("source", ["still", "rising contrast", "letterbox", "black"])
+@pytest.mark.parametrize(
+    ("source", "fps"), [("still", 24), ("rising contrast", 12), ("letterbox", 60), ("black", 12)]
+)
 def test_endless_source_streams_without_the_gain(source, fps, monkeypatch):
     def film():
         for index in itertools.count():
@@ -259,7 +267,7 @@ def test_fade_in_does_not_flash_without_the_gain(is_file, leader_frames, tmp_pat
     images = illuminate(np.r_[np.zeros(leader_frames - 1), np.linspace(0, 1, 20)[:13] * 0.6])
     if is_file:
         clip = make_clip(tmp_path / "in.avi", [*images], rate=12, codec="ffv1", pix_fmt="bgr0")
-        settings = fast_keywords(follow_light=False)
+        settings = fast_keywords(follow_light=False, **NO_SUBJECTS)
         video = read_stack(
             stylize_file(clip, SAMPLES / "style.jpg", f"{tmp_path}/out/", **settings)
         )

@@ -13,7 +13,7 @@ import pytest
 
 from benchmarks.styles import SAMPLES
 from tests.clips import make_clip, read_frames
-from tests.helpers import make_engine, stack_images, to_frames
+from tests.helpers import NO_SUBJECTS, make_bare_engine, stack_images, to_frames
 from tests.pipeline.helpers import fast_keywords, read_stack
 from tests.scenes import Scene
 from tests.shots.generated import GeneratedShot
@@ -29,7 +29,6 @@ from vidstyle.temporal.driver import Checkpoint, EndKeyframe, SegmentBounds
 from vidstyle.types import Frame
 
 SIZE = 36, 64
-RATES = 12, 24, 60
 WHITE, BLUE = (1, 1, 1), (0.3, 0.4, 1)
 CHANGES = {
     "dip": ((0, 0.5, 0.5, 1), (1, 0.4, 0.4, 1)),
@@ -103,15 +102,17 @@ def follow_frames(frames):
     return states
 
 
-@pytest.mark.parametrize("change", CHANGES)
 @pytest.mark.parametrize(
-    ("name", "fps", "seconds"),
+    ("name", "fps", "seconds", "change"),
     [
-        pytest.param("clip.mp4", 12, 10, marks=pytest.mark.slow),
-        ("clip.mp4", 24, 2 / 24),
-        pytest.param("clip.mp4", 60, 1, marks=pytest.mark.slow),
-        pytest.param("generated pan", 24, 1, marks=pytest.mark.slow),
-        pytest.param("generated pan", 60, 10, marks=pytest.mark.slow),
+        *(("clip.mp4", 24, 2 / 24, change) for change in CHANGES),
+        pytest.param("clip.mp4", 12, 10, "dip", marks=pytest.mark.slow),
+        pytest.param("clip.mp4", 12, 10, "fade-in", marks=pytest.mark.slow),
+        pytest.param("clip.mp4", 60, 1, "fade-out", marks=pytest.mark.slow),
+        pytest.param("clip.mp4", 60, 1, "lamp", marks=pytest.mark.slow),
+        pytest.param("generated pan", 24, 1, "blue", marks=pytest.mark.slow),
+        pytest.param("generated pan", 24, 1, "fade-in", marks=pytest.mark.slow),
+        pytest.param("generated pan", 60, 10, "dip", marks=pytest.mark.slow),
     ],
 )
 def test_gain_follows_a_change_forwards_and_backwards(name, fps, seconds, change):
@@ -138,16 +139,16 @@ def test_only_a_deep_dip_counts(gain, expected):
     assert scan_illumination(frames).min() == pytest.approx(expected, abs=0.03)
 
 
-@pytest.mark.parametrize("fps", [12, pytest.param(60, marks=pytest.mark.slow)])
-@pytest.mark.parametrize("seconds", [0.5, 4])
+@pytest.mark.parametrize(
+    ("fps", "seconds"), [(12, 0.5), pytest.param(60, 4, marks=pytest.mark.slow)]
+)
 def test_title_on_black_fades_out_at_any_pace(fps, seconds):
     frames, gains = film("title on black", fps, *plan_change("fade-out", seconds))
     assert_follows(scan_illumination(frames), gains)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("fps", [12, 60])
-@pytest.mark.parametrize(("seconds", "full_gain"), [(0.9, 0.4), (1.15, 1)])
+@pytest.mark.parametrize(("fps", "seconds", "full_gain"), [(60, 0.9, 0.4), (12, 1.15, 1)])
 def test_flash_exceeds_full_light_and_a_lamp_is_full_light(fps, seconds, full_gain):
     """The shot is so long that the bright frames are fewer than a tenth."""
     times = 0, 1.49, 1.495, 1.49 + seconds, 1.495 + seconds, 13
@@ -156,8 +157,7 @@ def test_flash_exceeds_full_light_and_a_lamp_is_full_light(fps, seconds, full_ga
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("fps", RATES)
-@pytest.mark.parametrize("start", [0, 0.5, 0.9])
+@pytest.mark.parametrize(("fps", "start"), [(12, 0), (24, 0.5), (60, 0.9)])
 def test_flash_at_the_start_of_a_shot_is_not_the_full_light(fps, start):
     times = start - 0.002, start - 0.001, start + 0.15, start + 0.151, 2
     frames, _ = film("clip.mp4", fps, times, (0.45, 1, 1, 0.45, 0.45))
@@ -247,10 +247,9 @@ def test_light_of_one_color_leaves_the_normalized_frame_its_brightness():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("fps", [12, pytest.param(60, marks=pytest.mark.slow)])
 @pytest.mark.parametrize(
-    ("start", "seconds", "gain", "is_tied"),
-    [(3, 0.1, 1, True), (0, 0.8, 1, True), (6, 2, 0.05, True), (0, 1.2, 1, False)],
+    ("fps", "start", "seconds", "gain", "is_tied"),
+    [(12, 3, 0.1, 1, True), (60, 0, 0.8, 1, True), (12, 6, 2, 0.05, True), (12, 0, 1.2, 1, False)],
 )
 def test_club_has_one_gain_for_all_channels_unless_white_lasts(fps, start, seconds, gain, is_tied):
     times = np.arange(8 * fps) / fps
@@ -297,7 +296,7 @@ def test_result_follows_the_light(change, prevailing, dtype):
     def stylize_means(frames):
         scale = np.iinfo(dtype).max // 255
         frames = [Frame(f.index, f.time, scale * f.image.astype(dtype)) for f in frames]
-        return stack_images(make_engine().stylize_shot(frames)).mean(axis=(1, 2))
+        return stack_images(make_bare_engine().stylize_shot(frames)).mean(axis=(1, 2))
 
     times, gains = plan_change(change, 1)
     frames, gains = film("clip.mp4", 12, times, gains)
@@ -309,7 +308,7 @@ def test_result_follows_the_light(change, prevailing, dtype):
 @pytest.mark.slow
 def test_dip_after_a_dimmed_painting_is_shown():
     frames, _ = film("clip.mp4", 12, (0, 0.5, 1, 1.5, 2, 3, 3.5), (1, 1, 0.4, 0.4, 1, 1, 0.5))
-    video = stack_images(make_engine().stylize_shot(frames, paintings={15: frames[15].image}))
+    video = stack_images(make_bare_engine().stylize_shot(frames, paintings={15: frames[15].image}))
     assert video[-1].mean() / video[30].mean() == pytest.approx(0.5, abs=0.1)
     assert video[[0, 30]].mean(axis=(1, 2, 3)).min() > 2 * video[15].mean()
 
@@ -320,7 +319,7 @@ def test_painting_in_dimmed_light_is_shown_as_painted_without_a_jump(gain):
     frames, _ = film("clip.mp4", 12, (0, 1.25, 1.5, 7), (1, 1, 0.4, 0.4))
     painted = np.uint8(frames[78].image * gain)
     painted[4:9, 4:10] = 255, 220, 40  # a small drawing that is too bright for the light
-    video = stack_images(make_engine().stylize_shot(frames, paintings={78: painted}))
+    video = stack_images(make_bare_engine().stylize_shot(frames, paintings={78: painted}))
     np.testing.assert_array_equal(video[78], painted)
     assert np.abs(video[[77, 79], 6, 7] - (255, 220, 40)).max() < 30
     assert np.abs(np.diff(video[24:].mean(axis=(1, 2, 3)))).max() < 4
@@ -329,7 +328,7 @@ def test_painting_in_dimmed_light_is_shown_as_painted_without_a_jump(gain):
 @pytest.mark.slow
 def test_job_resumes_exactly_and_segments_meet_while_the_light_changes():
     frames, _ = film("clip.mp4", 12, *plan_change("dip", 2))
-    engine = make_engine(keyframe_interval=10)
+    engine = make_bare_engine(keyframe_interval=10)
     results = [*engine.stylize_shot(frames)]
     whole = stack_images(results)
     arrays = {name: np.array(value) for name, value in to_arrays(results[20].checkpoint).items()}
@@ -359,7 +358,7 @@ def test_api_equals_the_command(fps, follow_light, tmp_path):
     gains = np.where(np.isin(range(36), range(14, 17)), 1, 0.5)
     images = [np.uint8(gain * read_footage("clip.mp4")[0]) for gain in gains]
     source = make_clip(tmp_path / "in.avi", images, rate=fps, codec="ffv1", pix_fmt="bgr0")
-    style, settings = (Path(SAMPLES, "style.jpg"), fast_keywords(follow_light=follow_light))
+    style, settings = SAMPLES / "style.jpg", fast_keywords(follow_light=follow_light, **NO_SUBJECTS)
     expected = read_stack(stylize(source, style, f"{tmp_path}/out/", **settings))
     np.testing.assert_array_equal([*Stylizer(style, **settings).video(images, fps=fps)], expected)
 

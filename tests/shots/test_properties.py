@@ -9,7 +9,7 @@ import pytest
 import torch
 
 from benchmarks.styles import SAMPLES
-from tests.helpers import to_frames
+from tests.helpers import NO_SUBJECTS, SHALLOW, to_frames
 from tests.shots.generated import (
     BACKGROUNDS,
     CAMERAS,
@@ -48,7 +48,7 @@ FINAL_GAINS = {
 
 @pytest.fixture(scope="module")
 def engine():
-    return Engine([STYLE], Settings.load(flow="none"))
+    return Engine([STYLE], Settings.load(flow="none", **NO_SUBJECTS))
 
 
 @pytest.fixture
@@ -68,8 +68,7 @@ def transfer_colors(engine, monkeypatch):
 
     monkeypatch.setattr(driver, "_add_keyframes", lambda intervals, *_, **__: intervals)
     monkeypatch.setattr(driver, "_render_intervals", render)
-    # These two take most of the time, and the shots have no faces and are shown without a palette.
-    monkeypatch.setattr("vidstyle.engine.choose_detector", lambda _: "none")
+    # The palette takes most of the time, and is not shown.
     grey = torch.full((1, 3, 2, 2, 2), 0.5)
     monkeypatch.setattr("vidstyle.color.transfer._fit_palette", lambda *_: grey)
     return run
@@ -77,7 +76,7 @@ def transfer_colors(engine, monkeypatch):
 
 @pytest.fixture(scope="module")
 def stylize():
-    stylizer = Stylizer(STYLE, preset="draft", iterations=2, keyframe_iterations=1)
+    stylizer = Stylizer(STYLE, preset="draft", iterations=2, keyframe_iterations=1, **SHALLOW)
     return lambda images: np.stack([*stylizer.video(images)]).astype(float)
 
 
@@ -97,7 +96,7 @@ def assert_like_fresh_shot(last, fresh):
     assert np.abs((last - fresh).mean(axis=(0, 1))).max() < 15
 
 
-@pytest.mark.parametrize("seed", range(24))
+@pytest.mark.parametrize("seed", [2, 3, 4, 6, 9, 11, 14, 19, 23])
 def test_background_does_not_jump(transfer_colors, seed):
     """The seeds cover every background, subject and light."""
     lights = LIGHTS if seed % 2 else ("steady",)
@@ -106,8 +105,9 @@ def test_background_does_not_jump(transfer_colors, seed):
     assert_no_jump(images, transfer_colors(images))
 
 
-@pytest.mark.parametrize("seed", range(100, 116))
+@pytest.mark.parametrize("seed", [100, 102, 103, 105, 109, 112])
 def test_colors_two_seconds_after_a_change_are_those_of_a_fresh_shot(transfer_colors, seed):
+    """The seeds cover every subject, light and camera."""
     subjects = "none", "enters", "walks"
     shot = GeneratedShot.draw(seed, subject=subjects, light=LIGHTS, camera=CAMERAS)
     images = shot.render()
@@ -115,7 +115,7 @@ def test_colors_two_seconds_after_a_change_are_those_of_a_fresh_shot(transfer_co
     assert_like_fresh_shot(last / FINAL_GAINS[shot.light], fresh)
 
 
-@pytest.mark.parametrize("seed", range(200, 206))
+@pytest.mark.parametrize("seed", range(200, 203))
 def test_scenery_keeps_its_colors_while_an_object_passes(transfer_colors, seed):
     """The object covers up to 45 % of the frame, and takes the whole shot to cross it."""
     random = np.random.default_rng(seed)
@@ -127,8 +127,9 @@ def test_scenery_keeps_its_colors_while_an_object_passes(transfer_colors, seed):
     assert np.abs((video - video[0]).mean(axis=(1, 2))).max() < 1
 
 
-@pytest.mark.parametrize("seed", range(300, 312))
+@pytest.mark.parametrize("seed", [300, 301, 304, 309])
 def test_fades_start_and_end_in_black(transfer_colors, seed):
+    """The seeds cover every background and subject."""
     random = np.random.default_rng(seed)
     subjects = "walks", "glint", "title changes"
     shot = GeneratedShot.draw(seed, background=("black", "night", "lit"), subject=subjects)

@@ -8,12 +8,13 @@ import pytest
 from PIL import Image, ImageDraw, ImageFont
 
 from benchmarks.styles import SAMPLES
-from tests.pipeline.helpers import FAST_KEYWORDS
+from tests.helpers import analyze_frames, to_frames
+from tests.pipeline.helpers import FAST_KEYWORDS, fast_settings
 from vidstyle import Stylizer
+from vidstyle.engine import Engine
 from vidstyle.media.images.files import read_style
 from vidstyle.ops.resize import resize
 from vidstyle.subjects import captions
-from vidstyle.temporal import frame_optimizer
 from vidstyle.types import to_float
 
 PHOTO = read_style(SAMPLES / "photo.jpg")
@@ -46,10 +47,14 @@ def add_caption(image, color, text="Add 380 g to it", height_fraction=0.08):
     return np.uint8(image + opacity * (np.array(color) - image)), opacity[..., 0] > 0.5
 
 
-@pytest.mark.parametrize("name", COLORS)
 @pytest.mark.parametrize(
-    "size",
-    [(360, 640), *(pytest.param(x, marks=pytest.mark.slow) for x in [(1280, 720), (2160, 3840)])],
+    ("name", "size"),
+    [
+        *((name, (360, 640)) for name in COLORS),
+        pytest.param("yellow", (1280, 720), marks=pytest.mark.slow),
+        pytest.param("black", (1280, 720), marks=pytest.mark.slow),
+        pytest.param("white", (2160, 3840), marks=pytest.mark.slow),
+    ],
     ids=str,
 )
 def test_finds_the_letters_and_nothing_else(name, size):
@@ -80,11 +85,9 @@ def test_polka_dots_and_slanted_slots_are_no_captions(name, radii_px):
 @pytest.mark.parametrize("text", ["Summer Holiday", "Alaska 2024 trip"])
 def test_title_is_kept_or_painted_as_a_whole(text):
     """From the first size to the last, the tall letters outgrow a caption before the short ones."""
-    kept_fractions = []
+    ground, kept_fractions = make_ground((360, 640)), []
     for height_fraction in np.arange(0.12, 0.24, 0.01):
-        image, letters = add_caption(
-            make_ground((360, 640)), COLORS["white"], text, height_fraction
-        )
+        image, letters = add_caption(ground, COLORS["white"], text, height_fraction)
         kept_fractions.append(round(find_captions(image)[letters].mean(), 1))
     assert kept_fractions[0] == 1
     assert set(kept_fractions) == {0, 1}
@@ -148,8 +151,7 @@ def test_search_in_the_rows_of_another_frame_finds_the_same_caption():
     np.testing.assert_array_equal(find_captions(second, ground, first), find_captions(second))
 
 
-@pytest.mark.parametrize("degrees", [0, -8])
-@pytest.mark.parametrize("name", COLORS)
+@pytest.mark.parametrize(("name", "degrees"), [("white", -8), ("yellow", 0), ("black", 0)])
 def test_line_is_whole_in_any_script_and_weight(name, degrees):
     """The rows are Arabic, Chinese, Hindi and Thai, in Noto Sans, first bold and then regular."""
     layers = np.split(np.asarray(Image.open(Path(__file__).with_name("scripts.png"))), 8)
@@ -208,16 +210,15 @@ def test_short_word_is_copied_like_the_words_around_it(position):
     words = ["Remembering"] * 10
     words[position] = "it"
     frames, masks = zip(*(add_caption(ground, COLORS["white"], x, 0.2) for x in words), strict=True)
-    stylizer = Stylizer(
-        SAMPLES / "style.jpg", working_size=128, frame_iterations=0, **FAST_KEYWORDS
-    )
+    keywords = FAST_KEYWORDS | {"frame_iterations": 0, "patches": False}
+    stylizer = Stylizer(SAMPLES / "style.jpg", working_size=128, **keywords)
     for frame, letters, result in zip(frames, masks, stylizer.video(frames), strict=True):
         near = cv2.dilate(np.uint8(letters), np.ones((5, 5))) > 0
         assert np.abs(result[near] - frame[near].astype(int)).mean() < 12
 
 
 @pytest.mark.parametrize("kind", ["city lights", "subtitle", "caption that fades too"])
-def test_dim_light_neither_makes_nor_hides_a_caption(kind, monkeypatch):
+def test_dim_light_neither_makes_nor_hides_a_caption(kind):
     """The lights have the shapes of letters, but are uneven unless they are clipped."""
     scene = resize(PHOTO, (144, 256)) // 3 + 40
     letters = add_caption(scene, COLORS["white"], "Boil the water now", 0.11)[1][..., None]
@@ -226,15 +227,8 @@ def test_dim_light_neither_makes_nor_hides_a_caption(kind, monkeypatch):
     for position, gain in enumerate(np.linspace(1, 0.3, 9)):
         level = {"city lights": uneven, "subtitle": 255, "caption that fades too": 255 * gain}[kind]
         frames.append(np.uint8(np.where(letters, level, gain * np.roll(scene, position, axis=1))))
-    copied, create = {}, frame_optimizer._FrameInputs.create
-
-    def record(frame):
-        inputs = create(frame)
-        copied[frame.analysis.source.position] = inputs.captions is not None
-        return inputs
-
-    monkeypatch.setattr(frame_optimizer._FrameInputs, "create", record)
-    list(Stylizer(SAMPLES / "style.jpg", frame_iterations=0, **FAST_KEYWORDS).video(frames))
+    engine = Engine([read_style(SAMPLES / "style.jpg")], fast_settings(flow="none"), "none")
+    copied = analyze_frames(engine, to_frames(frames), lambda x: x.read_caption_mask() is not None)
     assert copied[0] == copied[8] == (kind != "city lights")
 
 

@@ -8,8 +8,17 @@ import pytest
 import torch
 
 from benchmarks.styles import SAMPLES
-from tests.helpers import PANORAMA, make_engine, random_blocks, stack_images, to_frames
+from tests.helpers import (
+    PANORAMA,
+    SHALLOW,
+    make_engine,
+    make_plain_engine,
+    random_blocks,
+    stack_images,
+    to_frames,
+)
 from tests.nst.helpers import stripes
+from tests.pipeline.helpers import FAST_KEYWORDS
 from tests.scenes import Scene
 from vidstyle import Stylizer
 from vidstyle.media.images.files import read_style
@@ -65,7 +74,7 @@ def test_frames_are_read_on_the_calling_thread():
             yield PANORAMA[:16, :16]
 
     caller = threading.current_thread()
-    assert len([*Stylizer(PANORAMA, preset="draft").video(read_frames())]) == 90
+    assert len([*Stylizer(PANORAMA, **FAST_KEYWORDS).video(read_frames())]) == 90
 
 
 @pytest.mark.slow
@@ -81,7 +90,7 @@ def test_keyframes_repeat_their_convolution_shapes(monkeypatch):
     monkeypatch.setattr(VGG, "forward", record)
     photo = read_style(SAMPLES / "photo.jpg")
     frames = [photo[300:332, left : left + 144] for left in (0, 2, 4, 7, 10, 14, 18, 23, 28)]
-    results = Stylizer(PANORAMA, preset="draft", keyframe_interval=2).video(frames)
+    results = Stylizer(PANORAMA, preset="draft", keyframe_interval=2, **SHALLOW).video(frames)
     counts = [len(shapes) for _ in results]
     early, late = set(shapes[: counts[4]]), set(shapes[counts[4] :])
     assert late
@@ -102,7 +111,7 @@ def test_new_pixels_of_any_size_are_optimized_in_few_shapes(monkeypatch):
     images = [PANORAMA.copy() for _ in range(6)]
     for seed, width in enumerate([14, 50, 60, 70], 1):
         images[seed][:, :width] = random_blocks(seed, (64, width))
-    stack_images(make_engine(flow="none", working_size=160).stylize_shot(to_frames(images)))
+    stack_images(make_plain_engine(flow="none", working_size=160).stylize_shot(to_frames(images)))
     assert shapes
     assert shapes <= {(64, 72), (64, 112), (64, 152), (64, 160)}  # quarters, plus margins
 
@@ -110,5 +119,5 @@ def test_new_pixels_of_any_size_are_optimized_in_few_shapes(monkeypatch):
 @pytest.mark.slow
 def test_equal_calls_give_equal_pixels():
     frames = [PANORAMA[:42, left : left + 70] / np.float32(255) for left in (0, 2, 5)]
-    stylizer = Stylizer(PANORAMA, preset="draft", keyframe_interval=1)
+    stylizer = Stylizer(PANORAMA, preset="draft", keyframe_interval=1, **FAST_KEYWORDS)
     assert len({np.stack([*stylizer.video(frames)]).tobytes() for _ in range(8)}) == 1

@@ -1,5 +1,6 @@
 """A synthetic speaker before a plain wall, for the tests of people in videos."""
 
+from functools import lru_cache
 from pathlib import Path
 
 import cv2
@@ -54,6 +55,12 @@ def film_portrait(portrait, shift, is_mouth_open=False, scale=1, width=128):
     return np.uint8(wall + layer[..., 3:] * (layer[..., :3] - wall))
 
 
+@lru_cache(3)
+def _get_engine(settings):
+    """Runs with equal settings share an engine, and so its pruned networks."""
+    return Engine([STYLE], settings)
+
+
 def stylize(images, preset="balanced", paintings=None, **settings):
-    engine = Engine([STYLE], Settings.load(preset, **{"keyframe_interval": 4} | settings))
+    engine = _get_engine(Settings.load(preset, **{"keyframe_interval": 4} | settings))
     return engine.stylize_shot(to_frames(images), paintings=paintings)

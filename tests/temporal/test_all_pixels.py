@@ -9,7 +9,15 @@ import pytest
 
 from benchmarks.ageing import compare_look
 from benchmarks.styles import SAMPLES
-from tests.helpers import make_engine, panning, stack_images, to_frames
+from tests.helpers import (
+    NO_SUBJECTS,
+    SHALLOW,
+    make_bare_engine,
+    make_plain_engine,
+    panning,
+    stack_images,
+    to_frames,
+)
 from tests.nst.helpers import content_error
 from tests.temporal.portraits import FACE, OTHER_PORTRAIT, STYLE, film_portrait, stylize
 from vidstyle.config.settings import Settings
@@ -28,11 +36,14 @@ from vidstyle.types import Frame
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("loss", ["content", "style", "temporal"])
-def test_each_loss_acts_on_pixels_that_are_not_new(network, monkeypatch, loss):
+def test_each_loss_acts_on_pixels_that_are_not_new(network, monkeypatch):
     images = [film_portrait(OTHER_PORTRAIT, t) for t in range(4)]
+    settings = Settings.load(keyframe_interval=1, color_transfer=False, iterations=4, **SHALLOW)
+    engine, frames = Engine([STYLE], settings), to_frames(images)
+    first, *whole = engine.stylize_shot(frames)
 
-    def measure_error(video):
+    def measure_error(loss, results):
+        video = stack_images(results)
         last = to_tensor(np.uint8(video[-1]))
         if loss == "temporal":
             return np.abs(video[-1] - video[-2])[:, :20].mean()
@@ -41,14 +52,13 @@ def test_each_loss_acts_on_pixels_that_are_not_new(network, monkeypatch, loss):
         style = to_tensor(resize(STYLE, (114, 144)))
         return gram_loss(*(gram(network(x, ["relu2_1"])["relu2_1"]) for x in (last, style)))
 
-    errors = []
-    for build_term in TERMS[loss], lambda tile: lambda features: 0 * features["input"].sum():
-        results = stylize(images, keyframe_interval=1, color_transfer=False, iterations=4)
-        next(results)
-        monkeypatch.setitem(TERMS, loss, build_term)
-        errors.append(measure_error(stack_images(results)))
-    whole, ablated = errors
-    assert whole < 0.9 * ablated
+    for loss in "content", "style", "temporal":
+        with monkeypatch.context() as ablation:
+            ablation.setitem(TERMS, loss, lambda tile: lambda features: 0 * features["input"].sum())
+            ablated = engine.stylize_shot(
+                frames[1:], bounds=SegmentBounds(first.checkpoint, frames)
+            )
+            assert measure_error(loss, whole) < 0.9 * measure_error(loss, ablated), loss
 
 
 @pytest.mark.slow
@@ -70,11 +80,12 @@ def test_face_and_wall_look_as_in_the_first_frame(preset):
 def test_slow_pan_leaves_no_streaks_at_the_entering_edge(speed_px, last):
     """The frames that are measured are the last before a keyframe."""
     photo = resize(read_style(SAMPLES / "photo.jpg"), (1200, 1800))[500:1140]
+    settings = {"keyframe_interval": 1, **NO_SUBJECTS}
     lefts = round(10 * speed_px) * np.arange(last + 1)
     images = [resize(photo[:, left : left + 1120], (64, 112)) for left in lefts]
-    video = stack_images(stylize(images, "draft", keyframe_interval=1))
+    video = stack_images(stylize(images, "draft", **settings))
     for t in last - 12, last:
-        (still,) = stack_images(stylize([images[t]], "draft"))
+        (still,) = stack_images(stylize([images[t]], "draft", **settings))
         edge, expected = (np.diff(image[:, -5:], axis=1).std() for image in (video[t], still))
         assert edge > 0.5 * expected
 
@@ -82,7 +93,7 @@ def test_slow_pan_leaves_no_streaks_at_the_entering_edge(speed_px, last):
 @pytest.mark.slow
 def test_shot_resumes_exactly_after_each_keyframe():
     frames = panning(15)
-    engine = make_engine(keyframe_interval=1)
+    engine = make_plain_engine(keyframe_interval=1)
     results = [*engine.stylize_shot(frames, runs_ahead=True)]
     assert [result.frame.index for result in results if result.checkpoint] == [0, 12, 14]
     for index in 0, 12:
@@ -97,7 +108,7 @@ def test_temporal_loss_holds_the_strokes_of_a_pan(monkeypatch):
     errors = []
     for build_term in TERMS["temporal"], lambda tile: None:
         monkeypatch.setitem(TERMS, "temporal", build_term)
-        engine = make_engine(keyframe_interval=1, keyframe_iterations=3)
+        engine = make_plain_engine(keyframe_interval=1, keyframe_iterations=3)
         first, second = stack_images(engine.stylize_shot(panning(2, speed=2)))
         errors.append(np.abs(second[:, :70] - first[:, 2:72]).mean())
     whole, ablated = errors
@@ -121,7 +132,7 @@ def test_previous_frame_has_two_thirds_of_the_warm_start(monkeypatch):
     monkeypatch.setattr(propagation, "stylize_frame", stylize_marked)
     images = [panning(4)[index].image for index in (0, 1, 1, 2, 3)]
     with patch.object(FrameOptimizer, "optimize_frame", side_effect=lambda *args: args[1]) as spy:
-        stack_images(make_engine(keyframe_interval=1).stylize_shot(to_frames(images)))
+        stack_images(make_bare_engine(keyframe_interval=1).stylize_shot(to_frames(images)))
     calls = [call.args for call in spy.call_args_list]
     assert [frame.analysis.source.index for frame, *_ in calls] == [1, 3, 4]
     for _, _, start, *_ in calls:
@@ -138,7 +149,7 @@ def test_slow_zoom_has_no_pulse():
 
     photo = resize(read_style(SAMPLES / "photo.jpg"), (256, 384))
     images = [resize(zoom(photo, 1.012**t), (64, 96)) for t in range(26)]
-    video = np.float32(stack_images(stylize(images, "draft", keyframe_interval=1)))
+    video = np.float32(stack_images(stylize(images, "draft", keyframe_interval=1, **NO_SUBJECTS)))
     errors = [np.abs(video[t + 1] - zoom(video[t], 1.012))[6:-6, 6:-6].mean() for t in range(25)]
     assert max(errors) < 1.5 * np.median(errors)
 
@@ -148,7 +159,8 @@ def test_slow_zoom_has_no_pulse():
 def test_fade_between_styles_has_no_pulse(fps):
     """The styles have equal colours, so that only the change of the strokes is measured."""
     photo = resize(read_style(SAMPLES / "photo.jpg"), (64, 96))
-    settings = Settings.load("draft", keyframe_interval=1, style_schedule="0s: a.jpg, 0.6s: b.jpg")
+    keywords = {"style_schedule": "0s: a.jpg, 0.6s: b.jpg", **NO_SUBJECTS, **SHALLOW}
+    settings = Settings.load("draft", keyframe_interval=1, **keywords)
     frames = [Frame(index, Fraction(index, fps), photo) for index in range(2 * fps)]
     video = stack_images(Engine([STYLE, STYLE.transpose(1, 0, 2)], settings).stylize_shot(frames))
     steps = np.abs(np.diff(video, axis=0)).mean(axis=(1, 2, 3))
@@ -160,7 +172,7 @@ def test_still_shot_rests_between_two_equal_paintings():
     (frame,) = panning(1)
     painting = frame.image.copy()
     painting[20:40, 30:60] = 255, 0, 200
-    results = make_engine(keyframe_interval=1).stylize_shot(
+    results = make_bare_engine(keyframe_interval=1).stylize_shot(
         to_frames([frame.image] * 3), paintings={0: painting, 2: painting}
     )
     np.testing.assert_array_equal(stack_images(results), [painting] * 3)

@@ -7,29 +7,22 @@ import numpy as np
 import pytest
 
 from benchmarks.video import lamps
+from tests.helpers import analyze_frames
 from tests.scenes import procedural_image
 from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
-from vidstyle.temporal import driver
 from vidstyle.types import Frame
 
 
 @pytest.mark.slow
-def test_flash_is_not_mistaken_for_motion(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_flash_is_not_mistaken_for_motion() -> None:
     """The camera moves by up to 3 pixels while a lamp switches on and off.
 
     Without high-pass filtering, the flow is off by 19 pixels.
     """
     frames = [Frame(t, Fraction(t, 24), image) for t, image in enumerate(islice(lamps(), 5))]
-    analyses = []
-
-    def record(intervals, *_, **__):
-        for interval in intervals:
-            analyses.extend(interval.frames)
-        yield from ()
-
-    monkeypatch.setattr(driver, "_add_keyframes", record)
-    assert not [*Engine([procedural_image(40, 40)], Settings()).stylize_shot(frames)]
+    engine = Engine([procedural_image(40, 40)], Settings())
+    analyses = analyze_frames(engine, frames, lambda analysis: analysis)
     assert len(analyses) == len(frames)
     for analysis in analyses:
         assert analysis.has_changed

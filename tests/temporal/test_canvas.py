@@ -6,7 +6,7 @@ from unittest.mock import Mock, patch
 import numpy as np
 import pytest
 
-from tests.helpers import make_engine, random_blocks, to_frames
+from tests.helpers import make_plain_engine, random_blocks, to_frames
 from vidstyle.ops.dispatch import view_array, view_tensor
 from vidstyle.temporal import detail, rendering
 from vidstyle.temporal.canvas import Canvas, Map
@@ -85,6 +85,6 @@ def test_detail_of_a_frame_is_compared_once():
     frames = to_frames([scene[:, 2 * t : 96 + 2 * t] for t in range(5)])
     compare = Mock(wraps=detail.detail_change_mask)
     with patch.object(rendering, "detail_change_mask", compare):
-        results = [*make_engine(keyframe_interval=4).stylize_shot(frames)]
+        results = [*make_plain_engine(keyframe_interval=4, iterations=1).stylize_shot(frames)]
     keyframes = sum(result.checkpoint is not None for result in results)
     assert compare.call_count == (len(frames) - 1) + (keyframes - 1)

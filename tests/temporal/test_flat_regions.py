@@ -7,14 +7,16 @@ import numpy as np
 import pytest
 
 from tests.flow.shots import SKY, add_caption, add_noise, film_head, film_pan
-from tests.helpers import make_engine, stack_images, to_frames
+from tests.helpers import make_bare_engine, make_plain_engine, stack_images, to_frames
 from vidstyle.flow.estimators import ESTIMATORS, FlowEstimator
 from vidstyle.ops.dispatch import view_array
 from vidstyle.temporal.warm_start import warp_reference
 
+NOISY_PAN = to_frames(add_noise(film_pan(2, 2)))
+
 
 def stylize(images, paintings=None, **settings):
-    engine = make_engine(**settings)
+    engine = make_plain_engine(**settings)
     frames = to_frames(add_noise(images))
     return stack_images(engine.stylize_shot(frames, paintings=paintings))
 
@@ -34,11 +36,10 @@ def test_wall_stands_still_before_the_first_painted_keyframe():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("interval", [5, 24])
-@pytest.mark.parametrize("has_caption", [False, True])
+@pytest.mark.parametrize(("has_caption", "interval"), [(False, 24), (True, 5)])
 def test_sky_moves_evenly_with_a_pan(has_caption, interval):
     images = [add_caption(image) if has_caption else image for image in film_pan(1, 11, 40)]
-    sky = stylize(images, keyframe_interval=interval)[:, *SKY]
+    sky = stylize(images, keyframe_interval=interval, saliency=has_caption)[:, *SKY]
     errors = np.abs(sky[1:, :, :-1] - sky[:-1, :, 1:]).mean(axis=(1, 2, 3))
     frozen = np.abs(np.diff(sky[0], axis=1)).mean()
     assert errors.max() < 0.25 * frozen
@@ -50,7 +51,7 @@ def test_flow_files_are_not_stabilized(tmp_path):
     flow[:40] = 0, 1
     cv2.writeOpticalFlow(str(tmp_path / "backward_2_1.flo"), flow)
     with patch("vidstyle.temporal.propagation.warp_reference", wraps=warp_reference) as warp:
-        stylize(film_pan(2, 2), flow=str(tmp_path))
+        [*make_bare_engine(flow=str(tmp_path)).stylize_shot(NOISY_PAN)]
     np.testing.assert_array_equal(view_array(warp.call_args.args[2].flow), flow)
 
 
@@ -61,5 +62,5 @@ def test_estimator_decides_whether_its_flow_is_stabilized(is_noisy, sky_flow, mo
     flow[:40] = 0, 1
     monkeypatch.setitem(ESTIMATORS, "none", FlowEstimator(lambda *_: flow, is_noisy))
     with patch("vidstyle.temporal.propagation.warp_reference", wraps=warp_reference) as warp:
-        stylize(film_pan(2, 2), flow="none")
+        [*make_bare_engine(flow="none").stylize_shot(NOISY_PAN)]
     assert np.abs(view_array(warp.call_args.args[2].flow)[SKY] - sky_flow).max() < 0.01

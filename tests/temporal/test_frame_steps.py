@@ -1,5 +1,6 @@
 """The default optimises all that is new or has moved, under the temporal loss, without jumps."""
 
+from functools import cache
 from unittest.mock import patch
 
 import cv2
@@ -7,7 +8,15 @@ import numpy as np
 import pytest
 
 from benchmarks.styles import SAMPLES
-from tests.helpers import stack_images, stylize_loop, to_frames
+from tests.helpers import (
+    NO_SUBJECTS,
+    SHALLOW,
+    make_bare_engine,
+    make_plain_engine,
+    stack_images,
+    stylize_loop,
+    to_frames,
+)
 from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
 from vidstyle.media.images.files import read_style
@@ -24,8 +33,16 @@ PHOTO = resize(read_style(SAMPLES / "photo.jpg"), (96, 144))[32:]
 STYLE = read_style(SAMPLES / "styles" / "linocut.jpg")
 
 
-def make_engine(style=STYLE, **keywords):
-    return Engine([style], Settings.load(**keywords))
+@pytest.fixture(scope="module")
+def get_engine():
+    """Returns the engine for a keyframe interval. The frames' steps are those of the default."""
+
+    @cache
+    def get(interval, **keywords):
+        keywords |= NO_SUBJECTS | SHALLOW
+        return Engine([STYLE], Settings.load(keyframe_interval=interval, **keywords))
+
+    return get
 
 
 def film_pan(lefts):
@@ -44,21 +61,21 @@ def measure_changes(video, lefts):
 
 
 def test_temporal_loss_lowers_the_warping_error_of_the_default(monkeypatch):
-    lefts, errors = range(3), []
+    engine, lefts, errors = Engine([STYLE], Settings()), range(3), []
     for build_term in TERMS["temporal"], lambda tile: None:
         monkeypatch.setitem(TERMS, "temporal", build_term)
-        video = stack_images(make_engine().stylize_shot(film_pan(lefts)))
+        video = stack_images(engine.stylize_shot(film_pan(lefts)))
         errors.append(measure_changes(video, lefts).mean())
     whole, ablated = errors
     assert whole < 0.5 * ablated
 
 
 @pytest.mark.slow
-def test_steps_change_the_pixels_that_a_pan_moves():
+def test_steps_change_the_pixels_that_a_pan_moves(get_engine):
     lefts = range(0, 8, 2)
     plain, stepless = (
         crop_common_part(stack_images(engine.stylize_shot(film_pan(lefts))), lefts)
-        for engine in (make_engine(), make_engine(frame_iterations=0))
+        for engine in (get_engine(24), get_engine(24, frame_iterations=0))
     )
     change = np.abs(plain - stepless)
     assert not change[0].any()
@@ -73,7 +90,8 @@ def test_resting_pixels_get_steps_only_with_a_keyframe_interval_of_one(interval,
     images = [PHOTO.copy() for _ in range(4)]
     for index, image in enumerate(images):
         image[20:44, 30 + 2 * index : 50 + 2 * index] = PHOTO[:24, 60:80, ::-1]
-    video = stack_images(make_engine(keyframe_interval=interval).stylize_shot(to_frames(images)))
+    engine = make_plain_engine(STYLE, keyframe_interval=interval, iterations=1)
+    video = stack_images(engine.stylize_shot(to_frames(images)))
     assert (video[:, :, 90:] == video[0, :, 90:]).all() == rests
 
 
@@ -82,16 +100,17 @@ def test_paint_gets_no_steps(interval):
     lefts = range(0, 8, 2)
     frames = film_pan(lefts)
     paintings = {0: frames[0].image // 2 + np.uint8([120, 0, 90])}
-    results = make_engine(keyframe_interval=interval).stylize_shot(frames, paintings=paintings)
+    engine = make_plain_engine(STYLE, keyframe_interval=interval, keyframe_iterations=3)
+    results = engine.stylize_shot(frames, paintings=paintings)
     video = crop_common_part(stack_images(results), lefts)
     assert np.abs(video - video[0]).mean() < 1
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("interval", [24, 1])
-def test_steps_begin_after_frame_0_without_a_jump_and_do_not_add_up(interval):
+def test_steps_begin_after_frame_0_without_a_jump_and_do_not_add_up(get_engine, interval):
     lefts = range(24)
-    results = make_engine(keyframe_interval=interval).stylize_shot(film_pan(lefts))
+    results = get_engine(interval).stylize_shot(film_pan(lefts))
     video = stack_images(results)
     assert measure_changes(video, lefts).max() < 1.5
     common = crop_common_part(video, lefts)
@@ -101,10 +120,10 @@ def test_steps_begin_after_frame_0_without_a_jump_and_do_not_add_up(interval):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("interval", [24, 1])
-def test_loop_ends_without_a_jump(interval):
+def test_loop_ends_without_a_jump(get_engine, interval):
     """The first frame, which follows the last frame, has had no steps after a warm start."""
     lefts = [*range(10), *range(10, 0, -1)]
-    video = stack_images(stylize_loop(make_engine(keyframe_interval=interval), film_pan(lefts)))
+    video = stack_images(stylize_loop(get_engine(interval), film_pan(lefts)))
     changes = measure_changes([*video, video[0]], [*lefts, 0])
     assert changes.max() < 1.5
     assert changes[-1] < 0.5 * changes[0]
@@ -122,10 +141,10 @@ def test_new_pixels_of_ruders_loop_get_no_specks():
 
 
 @pytest.mark.slow
-def test_segments_join_without_a_jump():
+def test_segments_join_without_a_jump(get_engine):
     """The second segment has strokes of its own, into which the first segment fades."""
     lefts, seam = range(24), 20
-    frames, engine = film_pan(lefts), make_engine()
+    frames, engine = film_pan(lefts), get_engine(24)
     scan = scan_uncut(frames, engine.settings)
     second = [*engine.stylize_shot(frames[seam:], scan, bounds=SegmentBounds(shot_frames=frames))]
     end = EndKeyframe(frames[seam], lambda: second[0].image, scan)
@@ -138,7 +157,7 @@ def test_segments_join_without_a_jump():
 @pytest.mark.slow
 def test_weak_grey_style_does_not_drain_the_colours_frame_by_frame():
     lefts = range(6)
-    engine = make_engine(STYLE[..., [1, 1, 1]], style_weight=0.4)
+    engine = make_plain_engine(STYLE[..., [1, 1, 1]], style_weight=0.4)
     video = crop_common_part(stack_images(engine.stylize_shot(film_pan(lefts))), lefts)
     chroma = video.std(axis=3).mean(axis=(1, 2))
     assert chroma[-1] == pytest.approx(chroma[0], rel=0.05)
@@ -148,14 +167,14 @@ def test_weak_grey_style_does_not_drain_the_colours_frame_by_frame():
 def test_keyframe_interval_of_one_searches_for_people_only_in_keyframes():
     method = FrameOptimizer.find_people
     with patch.object(FrameOptimizer, "find_people", autospec=True, side_effect=method) as spy:
-        stack_images(make_engine(keyframe_interval=1).stylize_shot(film_pan(range(5))))
+        stack_images(make_bare_engine(keyframe_interval=1).stylize_shot(film_pan(range(5))))
     assert [call.args[1].analysis.source.index for call in spy.call_args_list] == [0, 4]
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("interval", "prunes"), [(24, True), (1, False)])
 def test_full_width_holds_for_the_steps_on_all_pixels(interval, prunes):
-    engine = make_engine(keyframe_interval=interval, network_width="full")
+    engine = make_plain_engine(keyframe_interval=interval, network_width="full")
     with patch.object(style_bank, "prune", wraps=style_bank.prune) as prune:
         stack_images(engine.stylize_shot(film_pan(range(3))))
     assert prune.called == prunes

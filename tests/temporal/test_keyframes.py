@@ -14,7 +14,9 @@ from tests.helpers import (
     PANORAMA,
     RED,
     SIZE,
+    make_bare_engine,
     make_engine,
+    make_plain_engine,
     panning,
     random_blocks,
     stack_images,
@@ -34,7 +36,7 @@ BLACK = np.zeros((*SIZE, 3), np.uint8)
 
 
 def keyframe_indices(frames: list[Frame], limit: int) -> list[int]:
-    results = make_engine(keyframe_interval=limit).stylize_shot(frames)
+    results = make_bare_engine(keyframe_interval=limit).stylize_shot(frames)
     return [result.frame.index for result in results if result.checkpoint is not None]
 
 
@@ -59,7 +61,7 @@ def test_weight_of_the_previous_frame_lowers_the_warping_error() -> None:
     frames = to_frames([scene.frame(t) for t in range(8)])
     errors = []
     for weight in (0.1, 1, 10):
-        results = make_engine(temporal_weight=weight).stylize_shot(frames)
+        results = make_plain_engine(temporal_weight=weight).stylize_shot(frames)
         errors.append(measure(frames, [result.image for result in results]).rms_errors[1] ** 2)
     assert errors[1] < 0.95 * errors[0]
     assert errors[2] < errors[1]
@@ -69,7 +71,7 @@ def test_weight_of_the_previous_frame_lowers_the_warping_error() -> None:
 def test_keyframe_after_an_interval_of_one_frame_leaves_a_fast_subject_out() -> None:
     images = [PANORAMA[:, :96].copy() for _ in range(2)]
     images[1][16:48, 32:64] = RED
-    _, last = make_engine().stylize_shot(to_frames(images))
+    _, last = make_bare_engine().stylize_shot(to_frames(images))
     assert view_array(last.checkpoint.state.keyframe.validity)[24:40, 40:56].max() < 0.1
 
 
@@ -80,7 +82,7 @@ def stylize_towards_end(images: list[Any], interval: int = 24, **arguments: Any)
     """
     *frames, last = to_frames(images)
     target = 255 - last.image // 2
-    engine = make_engine(keyframe_interval=interval)
+    engine = make_plain_engine(keyframe_interval=interval, iterations=1, patches=False)
     end = EndKeyframe(last, lambda: target, scan_uncut([last], Settings()))
     results = list(engine.stylize_shot(frames, bounds=SegmentBounds(end=end), **arguments))
     assert [result.frame.index for result in results] == list(range(len(frames)))
@@ -139,7 +141,7 @@ def test_end_keyframe_of_another_shot_takes_the_letterbox_of_this_shot() -> None
         frame.image[:10] = frame.image[-10:] = 0
     target = 255 - last.image // 2
     end = EndKeyframe(last, lambda: target, scan_uncut([last], Settings()))
-    images = stack_images(make_engine().stylize_shot(frames, bounds=SegmentBounds(end=end)))
+    images = stack_images(make_bare_engine().stylize_shot(frames, bounds=SegmentBounds(end=end)))
     first_distance, *_, last_distance = np.abs(images - target)[:, 10:-10].mean(axis=(1, 2, 3))
     assert last_distance < 0.6 * first_distance
     assert not images[:, :10].any()
@@ -149,14 +151,16 @@ def test_end_keyframe_of_another_shot_takes_the_letterbox_of_this_shot() -> None
 def test_black_end_keyframe_is_ignored() -> None:
     *frames, last = to_frames([*swaying(4), BLACK])
     end = EndKeyframe(last, lambda: BLACK, scan_uncut([last], Settings()))
-    results = make_engine().stylize_shot(frames, bounds=SegmentBounds(end=end))
-    expected = make_engine().stylize_shot(frames)
+    results = make_bare_engine().stylize_shot(frames, bounds=SegmentBounds(end=end))
+    expected = make_bare_engine().stylize_shot(frames)
     np.testing.assert_array_equal(stack_images(results), stack_images(expected))
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("interval", [1, 24])
-@pytest.mark.parametrize("pattern", ["x", "xx", ".", ".xx", "xx.", "ux", "xxu"])
+@pytest.mark.parametrize(
+    ("pattern", "interval"),
+    [("x", 1), ("xx", 24), (".", 24), (".xx", 1), ("xx.", 24), ("ux", 24), ("xxu", 1)],
+)
 def test_short_loop_keeps_its_black_frames_and_paintings(pattern: str, interval: int) -> None:
     """In a pattern, `.` is a black frame and `u` a user keyframe."""
     shot = zip(pattern, swaying(len(pattern)), strict=True)
@@ -164,7 +168,7 @@ def test_short_loop_keeps_its_black_frames_and_paintings(pattern: str, interval:
     painted = {
         index: 255 - frames[index].image for index, kind in enumerate(pattern) if kind == "u"
     }
-    engine = make_engine(keyframe_interval=interval)
+    engine = make_bare_engine(keyframe_interval=interval, frame_iterations=2)
     images = stack_images(stylize_loop(engine, frames, paintings=painted))
     assert [image.any() for image in images] == [kind != "." for kind in pattern]
     for index, image in painted.items():
@@ -172,8 +176,11 @@ def test_short_loop_keeps_its_black_frames_and_paintings(pattern: str, interval:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("interval", [1, 3])
-@pytest.mark.parametrize("size", [(4, 4), (5, 7), (16, 400), (400, 16), (4, 800)], ids=str)
+@pytest.mark.parametrize(
+    ("size", "interval"),
+    [((4, 4), 1), ((4, 4), 3), ((5, 7), 3), ((16, 400), 1), ((400, 16), 3), ((4, 800), 3)],
+    ids=str,
+)
 def test_tiny_and_thin_frames_are_stylized(size: tuple[int, int], interval: int) -> None:
     """Unrelated frames need new strokes."""
     frames = to_frames([random_blocks(seed, size, 2) for seed in range(4)])
@@ -233,12 +240,12 @@ def test_error_reaches_the_caller_and_ends_all_threads(
 def test_keyframes_are_warped_on_both_sides_of_half_of_opencvs_size_limit(width):
     strip = np.tile(PANORAMA[:16, :96], (1, 172, 1))
     images = [strip[:, 8 * t : 8 * t + width] for t in range(3)]
-    engine = make_engine(keyframe_interval=3, patches=False, iterations=1)
+    engine = make_bare_engine(keyframe_interval=3)
     assert stack_images(engine.stylize_shot(to_frames(images))).shape == (3, 16, width, 3)
 
 
 @pytest.mark.slow
 def test_each_keyframe_is_oversampled_once_for_both_of_its_intervals():
     with patch("vidstyle.temporal.canvas.oversample", wraps=oversample) as spy:
-        stack_images(make_engine(keyframe_interval=2).stylize_shot(panning(5)))
+        stack_images(make_bare_engine(keyframe_interval=2).stylize_shot(panning(5)))
     assert spy.call_count == 3

@@ -8,7 +8,17 @@ import numpy as np
 import pytest
 import torch
 
-from tests.helpers import PANORAMA, RED, STYLE, make_engine, panning, stack_images, to_frames
+from tests.helpers import (
+    NO_SUBJECTS,
+    PANORAMA,
+    RED,
+    STYLE,
+    make_bare_engine,
+    make_plain_engine,
+    panning,
+    stack_images,
+    to_frames,
+)
 from tests.pipeline.helpers import fast_keywords, read_stack, write_png
 from vidstyle import Stylizer, UsageError, blocks, stylize
 from vidstyle.config.settings import Settings
@@ -39,7 +49,7 @@ def measure_change(video, pan_px):
 
 def record_calls(images, paintings=None, **settings):
     """Returns the warm start and the temporal targets of each optimised frame after the first."""
-    engine = make_engine(keyframe_interval=1, refine=False, **settings)
+    engine = make_bare_engine(keyframe_interval=1, refine=False, **settings)
     optimize = FrameOptimizer.optimize
     with patch.object(FrameOptimizer, "optimize", autospec=True, side_effect=optimize) as spy:
         stack_images(engine.stylize_shot(to_frames(images), paintings=paintings))
@@ -89,7 +99,7 @@ def test_frames_before_a_painted_keyframe_are_no_targets():
 @pytest.mark.slow
 def test_frames_before_a_cut_are_no_targets():
     images = film(0, 1, 2, 3, covered=[2])
-    keywords = fast_keywords(keyframe_interval=1, refine=False, cuts="2f")
+    keywords = fast_keywords(keyframe_interval=1, refine=False, cuts="2f", **NO_SUBJECTS)
     short, long = (
         [*Stylizer(STYLE, **keywords, long_term_frames=js).video(images)] for js in ([], [2, 3])
     )
@@ -99,7 +109,7 @@ def test_frames_before_a_cut_are_no_targets():
 @pytest.mark.slow
 def test_checkpoints_are_bounded_and_resume_exactly():
     frames = to_frames(film(0, 1, 2, 3, 3, 5, 6, covered=[3, 4]))
-    engine = make_engine(keyframe_interval=1, refine=False, long_term_frames=[1, 3])
+    engine = make_plain_engine(keyframe_interval=1, refine=False, long_term_frames=[1, 3])
     results = [*engine.stylize_shot(frames, runs_ahead=True)]
     assert [len(result.checkpoint.state.history) for result in results] == [1, 2, 3, 3, 3, 3, 3]
     arrays = {name: np.array(value) for name, value in to_arrays(results[4].checkpoint).items()}
@@ -157,6 +167,7 @@ def test_bad_distance_gets_one_line(distance):
 )
 def test_setting_is_ignored_with_keyframes(interval, refine, is_ignored, caplog):
     keywords = fast_keywords(keyframe_interval=interval, refine=refine, long_term_frames=[2])
+    keywords |= NO_SUBJECTS
     next(Stylizer(STYLE, **keywords).video(frame.image for frame in panning(2)))
     warning = "ignoring --long-term-frames: remove it, or use --preset ruder"
     assert (warning in caplog.messages) == is_ignored

@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from tests.helpers import make_engine, random_blocks, stack_images, to_frames
+from tests.helpers import make_plain_engine, random_blocks, stack_images, to_frames
 from vidstyle.ops.filters import list_edges
 
 
@@ -16,7 +16,7 @@ def test_small_change_is_stylized_in_its_place(corner):
     square = np.s_[top : top + 36, left : left + 36]
     images[1][square] = 255
     steps = []
-    engine = make_engine(working_size=176, flow="none", saliency=False, iterations=1)
+    engine = make_plain_engine(working_size=176, flow="none", iterations=1)
     first, second, _ = stack_images(engine.stylize_shot(to_frames(images), on_step=steps.append))
 
     terms = {name for step in steps if step.frame == 1 for name in step.losses}

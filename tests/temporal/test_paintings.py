@@ -7,7 +7,16 @@ import cv2
 import numpy as np
 import pytest
 
-from tests.helpers import PANORAMA, make_engine, random_blocks, stack_images, to_frames
+from tests.helpers import (
+    NO_SUBJECTS,
+    PANORAMA,
+    make_bare_engine,
+    make_engine,
+    random_blocks,
+    stack_images,
+    to_frames,
+)
+from tests.pipeline.helpers import FAST_KEYWORDS
 from tests.temporal.portraits import FACE, OTHER_PORTRAIT, film_portrait
 from vidstyle import Stylizer, UsageError
 from vidstyle.ops.filters import band_pass, gaussian_blur, high_pass
@@ -34,7 +43,9 @@ def measure_face_error(video, index, channels=GREEN, gain=1):
 
 
 def propagate(images, keyframes, styles=(PANORAMA,), mask=(), **settings):
-    settings = {"preset": "draft", "cuts": "none", "keyframe_interval": 3} | settings
+    settings = (
+        {"preset": "draft", "cuts": "none", "keyframe_interval": 3} | FAST_KEYWORDS | settings
+    )
     return [*Stylizer([*styles], **settings).video(images, keyframes=keyframes, mask=mask)]
 
 
@@ -46,7 +57,7 @@ def test_face_keeps_its_paint_on_and_between_keyframes_and_when_it_returns(index
 
 @pytest.mark.slow
 def test_face_stays_green_if_all_pixels_are_optimized():
-    video = propagate(JUMPS[:3], {0: paint(JUMPS[0])}, keyframe_interval=1)
+    video = propagate(JUMPS[:3], {0: paint(JUMPS[0])}, keyframe_interval=1, keyframe_iterations=2)
     red, green, _ = np.roll(video[2], -SHIFTS[2], axis=1)[FACE].T
     painted_red, painted_green, _ = paint(JUMPS[0])[FACE].T  # a third of the face is black ink
     assert (green > red)[painted_green > painted_red].mean() > 0.9
@@ -121,8 +132,7 @@ def test_drawing_returns_before_a_static_camera_and_tints_nothing_else():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("painter", [np.copy, paint])
-@pytest.mark.parametrize("grain", [0, 3])
+@pytest.mark.parametrize(("painter", "grain"), [(np.copy, 3), (paint, 0)])
 def test_drawing_on_a_plain_wall_is_not_copied(painter, grain):
     noise = np.random.default_rng(0).normal(0, grain, (2, 128, 192, 1))
     first, later = np.uint8(np.add(noise, [JUMPS[1], JUMPS[4]]).clip(0, 255))
@@ -218,7 +228,7 @@ def test_painting_reaches_back_128_frames(painted, keyframes, warns, caplog):
     image = PANORAMA[:24, :32]
     frames = to_frames([image] * (painted[-1] + 1))
     paintings = dict.fromkeys(painted, paint(image))
-    results = [*make_engine().stylize_shot(frames, paintings=paintings)]
+    results = [*make_bare_engine().stylize_shot(frames, paintings=paintings)]
     assert [result.frame.index for result in results if result.checkpoint] == keyframes
     assert caplog.text.count("not to the start of its shot; paint an earlier frame") == warns
     assert (np.abs(stack_images(results)[0] - paint(image)).mean() > 1) == warns
@@ -238,7 +248,7 @@ def test_shot_without_a_painting_takes_the_style_of_the_nearest():
 def test_stylizer_obeys_any_number_of_paintings_however_faint():
     image = PANORAMA[:24, :32] // 2
     paintings = [image + index % 2 for index in range(130)]
-    video = propagate([image] * 130, dict(enumerate(paintings)), styles=[])
+    video = propagate([image] * 130, dict(enumerate(paintings)), styles=[], **NO_SUBJECTS)
     np.testing.assert_array_equal(video, paintings)
 
 

@@ -5,7 +5,9 @@ import numpy as np
 import pytest
 
 from benchmarks.styles import SAMPLES
+from tests.helpers import SHALLOW
 from tests.people import find_people
+from tests.pipeline.helpers import FAST_KEYWORDS
 from vidstyle import Stylizer
 from vidstyle.media.images.files import read_style
 from vidstyle.ops.filters import band_pass
@@ -13,6 +15,7 @@ from vidstyle.ops.filters import band_pass
 pytestmark = pytest.mark.slow
 
 STYLE = SAMPLES / "styles/starry-night.jpg"
+KEYWORDS = SHALLOW | {"iterations": 4}
 
 
 @pytest.fixture(scope="module")
@@ -30,7 +33,7 @@ def measure_strokes(result, photo, mask):
 
 def test_face_gets_strokes_evenly_and_the_scenery_does_not(portrait):
     photo, face, scenery = portrait
-    results = [Stylizer(STYLE, preserve_faces=amount)(photo) for amount in (1, 0.5, 0)]
+    results = [Stylizer(STYLE, preserve_faces=x, **KEYWORDS)(photo) for x in (1, 0.5, 0)]
     spared, half, painted = (measure_strokes(result, photo, face) for result in results)
     assert half > 1.2 * spared
     assert painted > 1.2 * half
@@ -44,7 +47,8 @@ def test_face_that_passes_between_two_keyframes_gets_strokes(portrait):
     frames = [canvas[:, offset : offset + 224] for offset in (0, 112, 224, 112, 0)]
 
     def measure(amount):
-        stylizer = Stylizer(STYLE, preserve_faces=amount, cuts="none", follow_light=False)
+        keywords = FAST_KEYWORDS | {"cuts": "none", "follow_light": False}
+        stylizer = Stylizer(STYLE, preserve_faces=amount, **keywords)
         return measure_strokes([*stylizer.video(frames)][2], photo, face)
 
     assert measure(0) > 1.3 * measure(1)

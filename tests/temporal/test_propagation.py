@@ -10,13 +10,16 @@ from tests.arrays import call_on_arrays
 from tests.costs import find_renewed_pixels, measure_costs
 from tests.helpers import (
     PANORAMA,
+    SHALLOW,
     changing_square,
     make_engine,
+    make_plain_engine,
     panning,
     random_blocks,
     stack_images,
     to_frames,
 )
+from tests.pipeline.helpers import FAST_KEYWORDS
 from tests.scenes import Scene
 from vidstyle import Stylizer
 from vidstyle.flow.occlusion import select_flow
@@ -30,7 +33,9 @@ def test_video_flickers_much_less_than_independent_frames() -> None:
     scene = Scene(size=(64, 96), pan=(0.7, -0.3), disc_radius=0)
     frames = to_frames([scene.frame(t) for t in range(12)])
     video, independent = (
-        measure(frames, [result.image for result in make_engine(**temporal).stylize_shot(frames)])
+        measure(
+            frames, [result.image for result in make_plain_engine(**temporal).stylize_shot(frames)]
+        )
         for temporal in ({"keyframe_interval": 5}, {"temporal_weight": 0})
     )
     assert video.normalized_error(1) < 0.3 * independent.normalized_error(1)
@@ -75,7 +80,7 @@ def test_snow_has_the_same_contrast_on_and_between_keyframes() -> None:
         for y, x in rng.integers(2, (60, 92), (10, 2)):
             flakes[y : y + 2, x : x + 2] = 1
     frames = to_frames([wall + 70 * flakes[..., None] for flakes in snow])
-    results = list(make_engine(keyframe_interval=4).stylize_shot(frames))
+    results = list(make_plain_engine(keyframe_interval=4).stylize_shot(frames))
     assert [bool(result.checkpoint) for result in results[1:]] == 2 * [False, False, False, True]
     images = stack_images(results)
     contrasts = np.array([(images[t] - images[0])[snow[t] > 0].mean() for t in range(1, 9)])
@@ -89,7 +94,7 @@ def test_static_background_is_constant_while_an_object_passes() -> None:
     images = [random_blocks(0, (96, 128), 16) for _ in range(9)]
     for index, image in enumerate(images[1:]):
         image[4:24, 14 * index : 14 * index + 20] = 240, 240, 20
-    engine = make_engine(keyframe_interval=4)
+    engine = make_plain_engine(keyframe_interval=4)
     stylized = stack_images(engine.stylize_shot(to_frames(images)))
     assert np.abs(stylized[3] - stylized[0])[4:24, 28:48].mean() > 20
     assert (stylized[:, 56:] == stylized[0, 56:]).all()
@@ -140,7 +145,7 @@ def test_flat_new_pixels_get_large_strokes(color, preset, is_rebuilt, monkeypatc
     images = [random_blocks(0, (96, 128), 16) // 2 for _ in range(3)]
     folds = cv2.GaussianBlur(random_blocks(2, (64, 64), 4)[..., 0], (0, 0), 1.5) / 255
     images[1][16:80, 32:96] = (0.8 + 0.4 * folds[..., None]) * color
-    stylizer = Stylizer(SAMPLES / "style.jpg", preset=preset, iterations=1, keyframe_iterations=1)
+    stylizer = Stylizer(SAMPLES / "style.jpg", preset=preset, **FAST_KEYWORDS)
 
     def measure_coarse_detail() -> float:
         grey = [*stylizer.video(images)][1].mean(axis=2)
@@ -158,7 +163,7 @@ def test_flat_new_pixels_get_large_strokes(color, preset, is_rebuilt, monkeypatc
 @pytest.mark.slow
 def test_every_changed_frame_is_optimized_under_the_three_losses() -> None:
     steps = []
-    stylizer = Stylizer(PANORAMA, iterations=1, working_size=64)
+    stylizer = Stylizer(PANORAMA, iterations=1, working_size=64, **SHALLOW)
     list(stylizer.video(changing_square(40), on_step=steps.append))
     for index in (1, 2, 3):
         *_, step = (step for step in steps if step.frame == index)
@@ -167,7 +172,7 @@ def test_every_changed_frame_is_optimized_under_the_three_losses() -> None:
 
 @pytest.mark.slow
 def test_cost_of_a_frame_follows_its_changed_area() -> None:
-    engine = make_engine()
+    engine = make_plain_engine()
     videos = (engine.stylize_shot(to_frames(changing_square(side))) for side in (24, 80))
     small, large = (costs[2] for _, costs in map(measure_costs, videos))
     assert 0 < small < 0.3 * large
@@ -201,9 +206,10 @@ def test_previous_frame_is_part_of_the_warm_start(monkeypatch):
             result.pixels[0, :3, 24:40, 40:56] = 255
         return result
 
-    plain = stack_images(make_engine(frame_iterations=0).stylize_shot(frames))
+    engine = make_plain_engine(iterations=1, frame_iterations=0)
+    plain = stack_images(engine.stylize_shot(frames))
     monkeypatch.setattr(propagation, "stylize_frame", add_mark)
-    marked = stack_images(make_engine(frame_iterations=0).stylize_shot(frames))
+    marked = stack_images(engine.stylize_shot(frames))
     first, second = ((marked - plain)[t, 26:38, 44 - 2 * t : 56 - 2 * t].mean() for t in (1, 2))
     assert 0.25 * first < second < 0.6 * first
     # The last columns are new pixels, whose patch search sees the whole tile, with the mark.

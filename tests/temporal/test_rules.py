@@ -7,7 +7,7 @@ import torch
 
 from benchmarks.styles import SAMPLES
 from tests.costs import find_renewed_pixels
-from tests.helpers import PANORAMA, make_engine, stack_images, to_frames
+from tests.helpers import PANORAMA, make_bare_engine, make_engine, stack_images, to_frames
 from tests.people import match_skin_hue
 from tests.scenes import Scene
 from vidstyle import Stylizer
@@ -60,7 +60,7 @@ def test_object_without_edges_gets_its_own_strokes():
 @pytest.mark.slow
 def test_warps_wear_the_strokes_even_without_a_zoom():
     images = [PANORAMA[:, 2 * t :][:, :96] for t in range(9)]
-    *_, last = make_engine(keyframe_interval=2).stylize_shot(to_frames(images))
+    *_, last = make_bare_engine(keyframe_interval=2).stylize_shot(to_frames(images))
     canvas = last.checkpoint.state.keyframe.canvas
     assert np.median(view_array(canvas.get(Map.LOG_MAGNIFICATION))) > 0.01
 

@@ -11,9 +11,12 @@ from tests.costs import measure_cost, measure_costs
 from tests.helpers import (
     PANORAMA,
     RED,
+    SHALLOW,
     SIZE,
     STYLE,
+    make_bare_engine,
     make_engine,
+    make_plain_engine,
     panning,
     random_blocks,
     stack_images,
@@ -38,7 +41,9 @@ def test_only_changed_regions_are_optimized() -> None:
     images = [wall.copy() for _ in range(6)]
     for index in (2, 3, 4):
         images[index][16:40, 16 * index : 16 * index + 20] = (240, 240, 20)
-    results, costs = measure_costs(make_engine(working_size=128).stylize_shot(to_frames(images)))
+    results, costs = measure_costs(
+        make_plain_engine(working_size=128).stylize_shot(to_frames(images))
+    )
     first, repeated, ball, *_, last = stack_images(results)
     np.testing.assert_array_equal(repeated, first)
     assert costs[1] == 0
@@ -56,7 +61,7 @@ def test_stylization_follows_camera_and_resumes_from_checkpoint() -> None:
     images = [frame.image for frame in panning(6) for _ in range(2)]
     images[5:7] = [np.zeros_like(images[0])] * 2
     frames = to_frames(images)
-    engine = make_engine(STYLE, random_blocks(5), working_size=48, keyframe_interval=4)
+    engine = make_plain_engine(STYLE, random_blocks(5), working_size=48, keyframe_interval=4)
     results = list(engine.stylize_shot(frames))
     first, *_, last = stack_images(results)
     static_error = np.abs(last[:, 8:76] - first[:, 8:76]).mean()
@@ -76,7 +81,7 @@ def test_stylization_follows_camera_and_resumes_from_checkpoint() -> None:
 def test_region_revealed_between_keyframes_gets_strokes() -> None:
     wide = cv2.GaussianBlur(PANORAMA, (0, 0), 3)
     frames = to_frames([wide[:, left : left + 96] for left in (0, 6, 12, 6, 0)])
-    results, costs = measure_costs(make_engine().stylize_shot(frames))
+    results, costs = measure_costs(make_plain_engine().stylize_shot(frames))
     assert costs[2] > 0
     first, _, between, *_ = stack_images(results)
     revealed_detail = np.abs(np.diff(between[:, 86:], axis=1)).mean()
@@ -91,7 +96,7 @@ def test_stylization_follows_subpixel_camera_motion() -> None:
     for index in range(32):
         shift = np.array([[1, 0, -0.08 * index], [0, 1, 0]])
         images.append(cv2.warpAffine(wide, shift, (160, 64), flags=cv2.INTER_CUBIC)[:, :96])
-    first, *_, last = stack_images(make_engine().stylize_shot(to_frames(images))).mean(axis=3)
+    first, *_, last = stack_images(make_plain_engine().stylize_shot(to_frames(images))).mean(axis=3)
     window = cv2.createHanningWindow((80, 48), cv2.CV_64F)
     (dx, _), _ = cv2.phaseCorrelate(first[8:-8, 8:-8], last[8:-8, 8:-8], window)
     assert dx == pytest.approx(-0.08 * 31, abs=0.9)
@@ -123,7 +128,7 @@ def test_slow_zoom_is_no_static_camera(zoom_per_frame: float, is_static: bool) -
         images.append(cv2.warpAffine(scene, zoom, (96, 64), flags=cv2.INTER_CUBIC))
         images[-1][:4, :4] = 255 * (index % 2)  # so that no frame is a repetition
     with patch("vidstyle.temporal.warm_start.select_flow", wraps=select_flow) as select:
-        stack_images(make_engine().stylize_shot(to_frames(images)))
+        stack_images(make_bare_engine().stylize_shot(to_frames(images)))
     assert {call.args[3] is None for call in select.call_args_list} == {is_static}
 
 
@@ -132,7 +137,7 @@ def test_revealed_sky_does_not_repeat_adjacent_strokes() -> None:
     sky = cv2.GaussianBlur(random_blocks(3, (40, 128), 16), (0, 0), 10) // 8 + 170
     ground = random_blocks(4, (56, 96), 4)
     images = [np.vstack([sky[:, 4 * t : 4 * t + 96], ground]) for t in range(8)]
-    *_, last = stack_images(make_engine(working_size=96).stylize_shot(to_frames(images)))
+    *_, last = stack_images(make_plain_engine(working_size=96).stylize_shot(to_frames(images)))
     assert np.abs(last[4:32, 72:92] - last[4:32, 76:96]).mean() > 6
 
 
@@ -161,9 +166,9 @@ def test_letterbox_is_cropped_for_the_whole_shot() -> None:
     images[2][12:14] = images[2][50:52] = 0
     boxed = [np.pad(image[12:52], ((12, 12), (0, 0), (0, 0))) for image in images]
     boxed[3][52:56, 40:60:2] = 255
-    stylized = stack_images(make_engine().stylize_shot(to_frames(boxed)))
+    stylized = stack_images(make_bare_engine().stylize_shot(to_frames(boxed)))
     cropped = stack_images(
-        make_engine().stylize_shot(to_frames([image[12:52] for image in images]))
+        make_bare_engine().stylize_shot(to_frames([image[12:52] for image in images]))
     )
     np.testing.assert_array_equal(stylized[:, 12:52], cropped)
     np.testing.assert_array_equal(stylized[:, 52:], np.stack(boxed)[:, 52:])
@@ -187,8 +192,8 @@ def test_moving_object_stays_opaque_during_fade() -> None:
         image = random_blocks(0, (64, 128), 16) // 2 + 40
         image[16:44, 12 * index : 12 * index + 24] = 230, 225, 200
         faded.append((image * min((index + 1) / 6, 1)).astype(np.uint8))
-    *_, after_fade = stack_images(make_engine().stylize_shot(to_frames(faded)))
-    expected = stylize_still(make_engine(), image)
+    *_, after_fade = stack_images(make_plain_engine().stylize_shot(to_frames(faded)))
+    expected = stylize_still(make_plain_engine(), image)
     coarse_error = np.abs(cv2.blur((after_fade - expected).astype(np.float32), (8, 8)))
     assert coarse_error.mean() < 18
 
@@ -197,7 +202,7 @@ def test_moving_object_stays_opaque_during_fade() -> None:
 def test_flat_title_card_is_not_the_reference_frame() -> None:
     card = np.full((*SIZE, 3), (0, 0, 255), np.uint8)
     image = PANORAMA[:, :96] // 2 + 64
-    *_, after_card = stack_images(make_engine().stylize_shot(to_frames([card, image])))
+    *_, after_card = stack_images(make_bare_engine().stylize_shot(to_frames([card, image])))
     mean = after_card.mean(axis=(0, 1))
     assert np.abs(mean - STYLE.mean(axis=(0, 1))).max() < 20
 
@@ -219,7 +224,7 @@ def test_illumination_change_is_applied_without_optimization() -> None:
 def test_flash_does_not_affect_later_frames() -> None:
     night = PANORAMA[:, :96] // 4
     before, lightning, after = stack_images(
-        make_engine().stylize_shot(to_frames([night, 4 * night, night]))
+        make_bare_engine().stylize_shot(to_frames([night, 4 * night, night]))
     )
     assert lightning.mean() > 1.5 * before.mean()
     assert after.mean() == pytest.approx(before.mean(), rel=0.1)
@@ -228,8 +233,10 @@ def test_flash_does_not_affect_later_frames() -> None:
 @pytest.mark.slow
 def test_abrupt_content_change_is_stylized_again() -> None:
     frames = to_frames([random_blocks(seed) for seed in (3, 4, 4)])
-    *_, last = stack_images(make_engine().stylize_shot(frames))
-    new, old = (stylize_still(make_engine(), random_blocks(seed)).astype(int) for seed in (4, 3))
+    *_, last = stack_images(make_plain_engine().stylize_shot(frames))
+    new, old = (
+        stylize_still(make_plain_engine(), random_blocks(seed)).astype(int) for seed in (4, 3)
+    )
     assert np.abs(last - new).mean() < 0.7 * np.abs(last - old).mean()
 
 
@@ -248,7 +255,9 @@ def test_static_video_follows_style_schedule() -> None:
     light, dark = np.full_like(STYLE, 230), np.full_like(STYLE, 20)
     frames = to_frames([PANORAMA[:, :96]] * 4)
     schedule: Any = StepSchedule()
-    first, *_, last = stack_images(make_engine(light, dark).stylize_shot(frames, schedule=schedule))
+    first, *_, last = stack_images(
+        make_bare_engine(light, dark).stylize_shot(frames, schedule=schedule)
+    )
     assert last.mean() < first.mean() - 10
 
 
@@ -256,7 +265,7 @@ def test_static_video_follows_style_schedule() -> None:
 def test_loop_ends_like_its_first_frame() -> None:
     """The keyframe interval would otherwise make the last frame a keyframe."""
     frames = to_frames([PANORAMA[:, left : left + 96] for left in (0, 24, 0)])
-    engine = make_engine(keyframe_interval=2)
+    engine = make_plain_engine(keyframe_interval=2)
     first, _, last = stack_images(stylize_loop(engine, frames))
     assert np.abs(last - first).mean() < 2
 
@@ -280,7 +289,7 @@ def test_paintings_propagate_in_both_directions() -> None:
     """Propagation spans several keyframe intervals, and can be resumed."""
     frames = panning(12, speed=1)
     paintings = {index: make_painting(frames[index], 40 - index) for index in (4, 9)}
-    engine = make_engine(keyframe_interval=2)
+    engine = make_plain_engine(keyframe_interval=2)
     results = list(engine.stylize_shot(frames, paintings=paintings))
     for index, image in paintings.items():
         np.testing.assert_array_equal(results[index].image, image)
@@ -298,7 +307,7 @@ def test_paintings_propagate_in_both_directions() -> None:
 def test_frames_between_paintings_are_blended() -> None:
     frames = to_frames([PANORAMA[:, left : left + 96] for left in (0, 0, 1, 1, 1)])
     paintings = {0: np.full((*SIZE, 3), 40, np.uint8), 4: np.full((*SIZE, 3), 200, np.uint8)}
-    stylized = stack_images(make_engine().stylize_shot(frames, paintings=paintings))
+    stylized = stack_images(make_bare_engine().stylize_shot(frames, paintings=paintings))
     brightness = list(stylized[:, 8:-8, 8:-8].mean(axis=(1, 2, 3)))
     assert brightness == sorted(brightness)
     assert (brightness[0], brightness[4]) == (40, 200)
@@ -308,7 +317,7 @@ def test_frames_between_paintings_are_blended() -> None:
 @pytest.mark.slow
 def test_image_keeps_16_bits_and_reports_every_step() -> None:
     steps: list[Step] = []
-    settings = Settings.load(iterations=3)
+    settings = Settings.load(iterations=3, **SHALLOW)
     image = PANORAMA[:, :96].astype(np.uint16) * 257
     stylized = stylize_still(Engine([STYLE], settings), image, on_step=steps.append)
     assert stylized.dtype == np.uint16
@@ -328,12 +337,12 @@ def test_tiny_image_raises() -> None:
 
 def test_style_layer_that_is_too_deep_for_the_image_raises() -> None:
     with pytest.raises(UsageError, match="relu5_1 is too deep for an image of 64×12 pixels"):
-        stylize_still(make_engine(style_layers=["relu5_1"]), PANORAMA[:12, :64])
+        stylize_still(make_bare_engine(style_layers=["relu5_1"]), PANORAMA[:12, :64])
 
 
 @pytest.mark.slow
 def test_keyframe_preserves_strokes_next_to_disocclusion() -> None:
-    first, keyframe = stack_images(make_engine().stylize_shot(panning(2, speed=8)))
+    first, keyframe = stack_images(make_plain_engine().stylize_shot(panning(2, speed=8)))
     assert np.abs(keyframe[8:-8, 78:82] - first[8:-8, 86:90]).mean() < 4
 
 

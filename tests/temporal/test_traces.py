@@ -1,5 +1,6 @@
 """Tests that what has left leaves no trace, and that what enters the view is painted."""
 
+from itertools import islice
 from unittest.mock import Mock
 
 import cv2
@@ -7,7 +8,7 @@ import numpy as np
 import pytest
 
 from benchmarks.styles import SAMPLES
-from tests.helpers import make_engine, random_blocks, stack_images, to_frames
+from tests.helpers import make_plain_engine, random_blocks, stack_images, to_frames
 from vidstyle import Stylizer
 from vidstyle.media.images.files import read_style
 from vidstyle.ops.dispatch import view_array, view_tensor
@@ -73,7 +74,7 @@ def test_what_enters_slowly_gets_strokes_at_every_border(quarter_turns):
     shifts = [20 + 0.4 * min(n, 40 - n) for n in range(41)]
     views = [cv2.warpAffine(scene, np.float32([[1, 0, 0], [0, 1, -y]]), (96, 96)) for y in shifts]
     frames = to_frames([np.rot90(view, quarter_turns) for view in views])
-    engine = make_engine(keyframe_interval=40, frame_iterations=0)
-    result = np.rot90(stack_images(engine.stylize_shot(frames))[20], -quarter_turns)
+    engine = make_plain_engine(keyframe_interval=40, frame_iterations=0)
+    result = np.rot90(stack_images(islice(engine.stylize_shot(frames), 21))[20], -quarter_turns)
     contrast = np.abs(np.diff(result.mean(axis=2), axis=0))
     assert contrast[-6:].mean() > 0.5 * contrast[-30:-12].mean()
