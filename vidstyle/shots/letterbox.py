@@ -124,6 +124,9 @@ def _find_active_lines(grey_levels: ImageUint8) -> slice:
     # The sharpest edge may lead only from an outer bar to an inner bar of another black.
     beyond = steps[sharpest:first_lit]
     has_inner_bar = len(beyond) > 2 * _BLEED_PX and not np.median(beyond)
+    # An object that is slightly off centre resembles unequal bars, but has no straight edge.
+    is_straight = _has_straight_edge(grey_levels) or _has_straight_edge(grey_levels[:, ::-1])
+    bar_difference = _MAX_BAR_DIFFERENCE_PX if is_straight else _BLEED_PX
     for thickness in (first_lit, sharpest) if has_inner_bar else (sharpest, first_lit):
         inside = thickness - _BLEED_PX
         if inside <= 0 or count - 2 * thickness < _MIN_ACTIVE_PX:
@@ -132,7 +135,7 @@ def _find_active_lines(grey_levels: ImageUint8) -> slice:
         grey_level = darker_peaks[:inside].max()
         # A round object on black has no straight edge, which shows in the quartile. So does a long
         # subtitle, but that leaves a gap, or the other bar has an edge in nearly that place.
-        if darker_medians[thickness + _MAX_BAR_DIFFERENCE_PX] <= MAX_BLACK_LEVEL:
+        if darker_medians[thickness + bar_difference] <= MAX_BLACK_LEVEL:
             grey_level = max(grey_level, quartiles[inside - 1 : thickness].min())
         is_flat = np.ptp(medians[:inside]) <= _MAX_LETTERBOX_RANGE_GREY_LEVELS + ringing
         is_crisp = is_flat and steps[thickness] >= _MIN_EDGE_GREY_LEVELS
@@ -144,3 +147,10 @@ def _find_active_lines(grey_levels: ImageUint8) -> slice:
         if grey_level <= MAX_BLACK_LEVEL + ringing and (is_crisp or is_beside_bright_image):
             return slice(thickness, count - thickness)
     return slice(0, count)
+
+
+def _has_straight_edge(grey_levels: ImageUint8) -> bool:
+    """Returns whether the first lit line of one half of `LineGreyLevels` follows a black line."""
+    medians, quartiles, _ = grey_levels
+    first_lit = int(np.argmax(medians > MAX_BLACK_LEVEL))
+    return bool((quartiles[:first_lit][-_BLEED_PX - 1 :] <= MAX_BLACK_LEVEL).any())
