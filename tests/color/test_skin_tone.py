@@ -225,7 +225,7 @@ def test_unpreserved_skin_takes_the_colours_of_the_style_in_every_frame(tone):
     images = [canvas[:, offset : offset + SIDE] for offset in range(0, 97, 12)]
 
     def measure_warmth(amount):
-        settings = fast_settings(preserve_skin=amount, keyframe_interval=4)
+        settings = fast_settings(preserve_skin=amount, keyframe_interval=4, frame_iterations=0)
         engine = Engine([read_sample_style("starry-night")], settings)
         video = stack_images(engine.stylize_shot(to_frames(images)))
         faces = np.stack([np.roll(video[n], 12 * n - 96, axis=1)[FACE] for n in range(4, 9)])

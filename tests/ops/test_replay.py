@@ -189,6 +189,7 @@ def test_graphs_end_with_their_own_engine(graphs):
 def test_full_card_costs_the_graphs_but_not_the_job(monkeypatch):
     engine = make_bare_engine(device="fake")
     expected = stack_images(engine.stylize_shot(panning(4)))
+    assert len(engine._graphs)
 
     def copy_paint(*arguments, function=propagation.copy_paint):
         if len(engine._graphs):
