@@ -30,6 +30,7 @@ TINTED[12:36, 16:48] = 0.6 * TINTED[12:36, 16:48] + 0.4 * FACE[12:36, 16:48]
 CLIPS = {
     "tint": [PHOTO[:, :64], TINTED, PHOTO[:, :64]],
     "still": [resize(read_style(SAMPLES / "photo.jpg"), (64, 96))],
+    "large": [resize(read_style(SAMPLES / "photo.jpg"), (106, 160))],
     "pan": [PHOTO[:, left : left + 64] for left in (0, 8)],
     "flicker": [PHOTO[:, :64], FACE, PHOTO[:, :64]],  # no keyframe shows the face
 }
@@ -41,7 +42,7 @@ PRESETS = {
 
 @cache
 def get_stylizer(preset, **keywords):
-    return Stylizer(STYLE, preset=preset, cuts="none", **PRESETS[preset], **keywords)
+    return Stylizer(STYLE, preset=preset, cuts="none", **PRESETS[preset] | keywords)
 
 
 @cache
@@ -53,7 +54,7 @@ def stylize(preset, clip, without, **keywords):
         construct(self, network, layers, {key: terms[key] for key in terms if key != without})
 
     results = get_stylizer(preset, **keywords).video(CLIPS[clip])
-    first = [] if clip == "still" else [next(results)]
+    first = [] if len(CLIPS[clip]) == 1 else [next(results)]
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(Objective, "__init__", construct_without)
         return [to_tensor(image) for image in [*first, *results][:2]]
@@ -68,9 +69,9 @@ def style_error(network, image):
 @pytest.mark.slow
 def test_content_loss_keeps_the_content(network):
     """A start from the content would keep most of the content even without the loss."""
-    content = to_tensor(CLIPS["still"][0])
+    content = to_tensor(CLIPS["large"][0])
     results = (
-        stylize("balanced", "still", without, init="noise", patches=False)
+        stylize("balanced", "large", without, init="noise", patches=False, saliency=True)
         for without in (None, "content")
     )
     whole, ablated = (content_error(network, frames[-1], content, "relu4_2") for frames in results)
