@@ -238,7 +238,7 @@ class Source:
         convert = partial(parallel_map, count=threads) if threads else map
         return read_ahead(convert(self._convert_decoded, images))
 
-    def digested_frames(self) -> Iterator[tuple[Frame, bytes]]:
+    def digested_frames(self) -> Generator[tuple[Frame, bytes]]:
         """Yields each selected frame, with the `digest` of its decoded pixels."""
         items = self._decode_ahead(0)
         return parallel_map(lambda item: (self._convert_decoded(item), self.digest(item[1])), items)
