@@ -56,6 +56,19 @@ def test_face_keeps_its_paint_on_and_between_keyframes_and_when_it_returns(index
 
 
 @pytest.mark.slow
+def test_warped_paint_steadies_a_talking_mouth(monkeypatch):
+    images = [film_portrait(OTHER_PORTRAIT, 0, t % 2, width=192) for t in range(4)]
+
+    def measure_change():
+        video = np.float32(propagate(images, {0: paint(images[0])}))
+        return np.abs(np.diff(video[:3], axis=0)).mean()
+
+    blended = measure_change()
+    monkeypatch.setattr("vidstyle.temporal.new_paint._WARPED_WEIGHT", 0)
+    assert blended < 0.96 * measure_change()
+
+
+@pytest.mark.slow
 def test_face_stays_green_if_all_pixels_are_optimized():
     video = propagate(JUMPS[:3], {0: paint(JUMPS[0])}, keyframe_interval=1, keyframe_iterations=2)
     red, green, _ = np.roll(video[2], -SHIFTS[2], axis=1)[FACE].T

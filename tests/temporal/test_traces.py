@@ -77,4 +77,4 @@ def test_what_enters_slowly_gets_strokes_at_every_border(quarter_turns):
     engine = make_plain_engine(keyframe_interval=40, frame_iterations=0)
     result = np.rot90(stack_images(islice(engine.stylize_shot(frames), 21))[20], -quarter_turns)
     contrast = np.abs(np.diff(result.mean(axis=2), axis=0))
-    assert contrast[-6:].mean() > 0.5 * contrast[-30:-12].mean()
+    assert contrast[-4:].mean() > 0.66 * contrast[-30:-12].mean()
