@@ -57,11 +57,11 @@ def test_face_keeps_its_paint_on_and_between_keyframes_and_when_it_returns(index
 
 @pytest.mark.slow
 def test_warped_paint_steadies_a_talking_mouth(monkeypatch):
-    images = [film_portrait(OTHER_PORTRAIT, 0, t % 2, width=192) for t in range(4)]
+    images = [film_portrait(OTHER_PORTRAIT, 0, t % 2, width=192) for t in range(6)]
 
     def measure_change():
-        video = np.float32(propagate(images, {0: paint(images[0])}))
-        return np.abs(np.diff(video[:3], axis=0)).mean()
+        video = np.float32(propagate(images, {0: paint(images[0])}, keyframe_interval=6))
+        return np.abs(np.diff(video, axis=0)).mean()
 
     blended = measure_change()
     monkeypatch.setattr("vidstyle.temporal.new_paint._WARPED_WEIGHT", 0)

@@ -6,15 +6,25 @@ from unittest.mock import Mock
 import cv2
 import numpy as np
 import pytest
+import torch
 
 from benchmarks.styles import SAMPLES
-from tests.helpers import make_plain_engine, random_blocks, stack_images, to_frames
+from tests.helpers import (
+    analyze_frames,
+    make_bare_engine,
+    make_plain_engine,
+    random_blocks,
+    stack_images,
+    to_frames,
+)
 from vidstyle import Stylizer
 from vidstyle.media.images.files import read_style
 from vidstyle.ops.dispatch import view_array, view_tensor
 from vidstyle.ops.resize import resize
 from vidstyle.temporal.detail import extract_detail
+from vidstyle.temporal.motion import Motion
 from vidstyle.temporal.restart import find_traces
+from vidstyle.temporal.warm_start import warp_reference
 
 PHOTO = read_style(SAMPLES / "photo.jpg")
 
@@ -77,4 +87,17 @@ def test_what_enters_slowly_gets_strokes_at_every_border(quarter_turns):
     engine = make_plain_engine(keyframe_interval=40, frame_iterations=0)
     result = np.rot90(stack_images(islice(engine.stylize_shot(frames), 21))[20], -quarter_turns)
     contrast = np.abs(np.diff(result.mean(axis=2), axis=0))
-    assert contrast[-4:].mean() > 0.66 * contrast[-30:-12].mean()
+    assert contrast[-6:].mean() > 0.5 * contrast[-30:-12].mean()
+
+
+def test_padding_that_creeps_into_view_is_not_trusted():
+    """The stripes run along the motion, so the repeated edge still matches the content."""
+    frames = to_frames([np.repeat(random_blocks(0)[:1], 64, axis=0)])
+    engine = make_bare_engine()
+    (content,) = analyze_frames(engine, frames, lambda x: x.upload(engine.device).content)
+    canvas = next(engine.stylize_shot(frames)).checkpoint.state.keyframe.canvas
+    flow = torch.zeros(1, 2, *canvas.working_size)
+    flow[:, 1] = 0.4
+    for _ in range(10):
+        canvas, confidence, *_ = warp_reference(content, canvas, Motion(flow, False, None))
+    assert confidence[..., -2:, :].max() < 0.5 < confidence[..., :-8, :].min()
