@@ -134,7 +134,7 @@ class Survey(Task):
 
     @cached_property
     def _keys(self) -> dict[Shot, tuple[str, str]]:
-        """For each shot, digests of what decides its stylized thumbnail, and its compositing."""
+        """Each shot → digests of the settings that stylize and that composite its thumbnail."""
         film = self.parameters.whole_film
         looks = [_describe_look(look) for look in film.job.list_looks()]
         described = ((shot, *looks[film.find_look(shot)]) for shot in film.shots)

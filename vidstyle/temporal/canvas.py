@@ -39,7 +39,7 @@ class Map(IntEnum):
     SKIN = auto()
     HAIR = auto()
     FINE_VARIANCE = auto()
-    """With `COARSE_VARIANCE`, the `measure_variance` at the time when each pixel was stylized."""
+    """This map and `COARSE_VARIANCE` hold each pixel's `measure_variance` when it was stylized."""
     COARSE_VARIANCE = auto()
     BRUSHWORK = auto()
     """Mask of the user's paint that hides the content's fine detail."""
