@@ -288,6 +288,7 @@ def test_free_text_of_a_photo_stays_behind(tmp_path, suffix, caplog):
         (["54.321 1.234 12 m"], True),
         (["Breite 48.85837 Länge 2.29448", "REC"] * 2, True),
         (["Geographische Breite 5419.2600, geographische Länge 00114.0700"], True),
+        (["Rechtswert des Fahrzeugs 389123.4567, Hochwert des Fahrzeugs 5819456.7890"], True),
         (["Our holidays lasted from 12.2019 until 01.2020"], False),
     ],
 )

@@ -60,9 +60,9 @@ _POSITION = re.compile(
 )
 """Pattern of the unambiguous spellings of geographic coordinates. U+FFFD stands for the degree sign
 of another encoding than UTF-8."""
-_DECIMALS = re.compile(r"(?<!\d)(?<!\d\.)\d{1,5}[.,٫](\d{4,}+)(?!p)")
-"""Pattern of a precise number, which captures its four or more decimals. A longitude of NMEA has
-five whole digits. A date such as 01.08.2026, or a name such as E02.1080p, does not match."""
+_DECIMALS = re.compile(r"(?<!\d)(?<!\d\.)\d+[.,٫](\d{4,}+)(?!p)")
+"""Pattern of a precise number, which captures its four or more decimals. A date such as
+01.08.2026, or a name such as E02.1080p, does not match."""
 _SERIAL_NUMBER = re.compile(
     r"""(serial[ _]?(number|no)|\bs/n|\bsn:)\W{0,3}[a-z]*\d\w{3}
     |\b(serial|sn)\W{0,3}(?!s\d+e\d+\b)[a-z]*(\d{5}|\d\w{5})""",
