@@ -20,7 +20,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, suppress
 from dataclasses import replace
 from fractions import Fraction
-from functools import partial
+from functools import cache, partial
 from itertools import islice, product
 from pathlib import Path
 from typing import Any, Self
@@ -222,6 +222,8 @@ def _convert_cuts(job: PreparedJob, workspace: Workspace) -> None:
     A scan names its input and settings only in a digest, so the likely earlier commands are tried.
     """
     names, cuts = set(list_names(workspace.directory / _FORMAT_2_SCANS)), job.settings.cuts
+    if not names:
+        return
     source, _ = job.open_sources()
     # The user may have added cuts at the end, or one anywhere, and may have chosen a range.
     earlier = [cuts[:n] + rest for n in range(len(cuts))[::-1] for rest in ((), cuts[n + 1 :])]
@@ -257,8 +259,10 @@ def _convert_keys(
     A workspace that 1.8.0 has begun needs the input decoded again, to hash its unrounded times.
     """
 
+    describe_new_model = cache(describe_model)  # a model's file can have half a gigabyte
+
     def describe_old_model(model: str) -> str:
-        start, whole = hash_weights(model)[:16], describe_model(model)
+        start, whole = hash_weights(model)[:16], describe_new_model(model)
         if backlog.models.get(start) == "":
             backlog.models[start] = whole
         return start if backlog.models.get(start) == whole else whole
@@ -277,7 +281,7 @@ def _convert_keys(
             letterbox = backlog.letterboxes.get(key, shot.letterbox_key)
             old_scans.append((shot._replace(frames_key=key, letterbox_key=letterbox), look))
     old = Layout(shots=Fingerprinter(job, source, describe_old_model).describe_shots(old_scans))
-    new = Layout(shots=Fingerprinter(job, source).describe_shots(scanned))
+    new = Layout(shots=Fingerprinter(job, source, describe_new_model).describe_shots(scanned))
     job.stamps.check_all()
     # Earlier releases have found fewer cuts between the two ends of a loop.
     looped = make_key(old.shots[-1].fingerprint | {"--loop": old.shots[0].key})

@@ -52,11 +52,12 @@ def plan_job(job: PreparedJob, workspace: Workspace, keep_frames: bool, progress
     """
     earlier = workspace.read_layout()
     scans, layout, edit = lay_out(job, workspace, progress)
+    approved = read_approved_edit(workspace)
     layout.is_kept = keep_frames = keep_frames or earlier.is_kept
     if (job.settings.start or job.settings.end) and workspace.list_work():
         has_other_frames = layout.list_frame_digests() != earlier.list_frame_digests()
         is_revision = layout.scan_keys[0] in earlier.scan_keys  # of the same input and range
-        is_revision |= edit.has_same_input(read_approved_edit(workspace))  # after an upgrade too
+        is_revision |= edit.has_same_input(approved)  # after an upgrade too
         layout.is_trial = earlier.is_trial or has_other_frames or (keep_frames and not is_revision)
     directory, is_single = workspace.chunk_directory, output_kind(job.output) == "image"
     layout.chunks = divide_into_chunks(layout, directory, is_single)
@@ -79,7 +80,7 @@ def plan_job(job: PreparedJob, workspace: Workspace, keep_frames: bool, progress
 
     chunks = ChunkStore(job, store)
     chunks.prepare()
-    _suggest_conform(store, edit)
+    _suggest_conform(store, edit, approved)
     return Plan(scans, chunks, _summarize(store, earlier), edit)
 
 
@@ -124,9 +125,8 @@ def lay_out(
     return [shot.scan for shot in shots], layout, describe_edit(job, source, shots, layout)
 
 
-def _suggest_conform(store: FrameStore, edit: Edit) -> None:
+def _suggest_conform(store: FrameStore, edit: Edit, approved: Edit | None) -> None:
     """Warns if shots of a new input are about to be stylized that `--conform` would keep."""
-    approved = read_approved_edit(store.workspace)
     if approved is None or edit.input_key in (approved.input_key, approved.conformed_key):
         return
     finished, known = store.finished_frames(), approved.layout.list_frame_digests()
