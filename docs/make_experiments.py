@@ -1,4 +1,4 @@
-"""Makes the pictures of `experiments.md` from its commands: `python docs/make_experiments.py`.
+"""Makes the images of `experiments.md` from its commands: `python docs/make_experiments.py`.
 
 Names such as `sweep temporal` select a subset. Results are kept in `.gallery/` and reused, so
 delete that directory after a change to the stylization.
@@ -117,7 +117,7 @@ def write_figure(results: list[Result], path: Path) -> None:
 
 
 def main() -> None:
-    """Makes the named pictures, or all of them."""
+    """Makes the named images, or all of them."""
     names = sys.argv[1:]
     page = (ROOT / "docs" / "experiments.md").read_text("utf-8")
     for file, commands in GALLERY_ENTRY.findall(page):

@@ -155,7 +155,7 @@ class ProgressMeter(Progress):
         self._name, self._stage, self._total = "", "", 1
         self._fraction = self._first_frame = 0.0
         self._done = {"stylizing": 0.0, "encoding": 0.0}
-        self._shares = self._done.copy()  # each stage counts other frames
+        self._fractions = self._done.copy()  # each stage counts other frames
 
     def _show(self, fraction: float, text: str) -> None:
         """Displays the job's completed fraction, in [0, 1], and the text, after every event."""
@@ -168,13 +168,14 @@ class ProgressMeter(Progress):
         if advance or not self._marks:
             self._marks.append((time.monotonic(), done))
         self._stage, self._done[stage], self._total = stage, done, total
-        shares = self._shares
-        shares[stage] = min(done / total, 1)
-        shares["stylizing"] = max(shares["stylizing"], shares["encoding"])  # if nothing is stylized
+        fractions = self._fractions
+        fractions[stage] = min(done / total, 1)
+        # A job that reuses all its frames reports only the encoding.
+        fractions["stylizing"] = max(fractions["stylizing"], fractions["encoding"])
 
-        first_frame = max(self._first_frame, shares["stylizing"])  # workers lack steps
-        work = total * sum(_WORK_PER_FRAME[name] * share for name, share in shares.items())
-        all_work = total * sum(_WORK_PER_FRAME[name] for name in shares)
+        first_frame = max(self._first_frame, fractions["stylizing"])  # workers lack steps
+        work = total * sum(_WORK_PER_FRAME[name] * fractions[name] for name in fractions)
+        all_work = total * sum(_WORK_PER_FRAME[name] for name in fractions)
         fraction = (_FIRST_FRAME_WORK * first_frame + work) / (_FIRST_FRAME_WORK + all_work)
         self._fraction = max(self._fraction, fraction)
 

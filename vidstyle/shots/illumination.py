@@ -307,8 +307,8 @@ def _rate_episode(statistics: FrameStatistics, log_gain: FloatArray) -> float:
     # Errors of a single step are alike in all cells, so the cells are compared with the trend.
     trend = np.convolve(steps, np.hanning(2 * _TREND_RADIUS_FRAMES + 1))
     trend = trend[_TREND_RADIUS_FRAMES:-_TREND_RADIUS_FRAMES]
-    cell_shares = np.tensordot(trend, statistics["cell_steps"][1:], 1) / np.dot(trend, steps)
-    coverage = np.interp(cell_shares.min(), _EPISODE_COVERAGES, (0, 1))
+    cell_fractions = np.tensordot(trend, statistics["cell_steps"][1:], 1) / np.dot(trend, steps)
+    coverage = np.interp(cell_fractions.min(), _EPISODE_COVERAGES, (0, 1))
     return float(coverage * np.interp(np.abs(log_gain).max(), _EPISODE_LOG_DEPTHS, (0, 1)))
 
 

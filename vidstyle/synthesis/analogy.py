@@ -11,7 +11,7 @@ Known limits:
 
 - Textured paint gets softer or grainier on a fast or growing subject.
 - In a pan, copied paint can meet the optimiser's strokes at a visible edge.
-- Brushwork hides thin things with under about 60 grey levels of contrast, but glints show through.
+- Brushwork hides thin objects with under about 60 grey levels of contrast, but glints show through.
 """
 
 from concurrent.futures import ThreadPoolExecutor

@@ -201,13 +201,13 @@ def choose_encoder(
     if settings.codec_profile is not None:
         options["profile"] = settings.codec_profile
     pix_fmts = _PIX_FMTS.get(options.get("profile", "")) or _PIX_FMTS.get(codec) or ("yuv420p",)
-    wanted = av.VideoFormat(settings.pix_fmt or pix_fmts[-1 if with_alpha else 0])
-    listed = [pixel_format.name for pixel_format in encoder.video_formats or [wanted]]
-    pix_fmt = settings.pix_fmt or wanted.name
-    if wanted.name not in listed:
+    requested = av.VideoFormat(settings.pix_fmt or pix_fmts[-1 if with_alpha else 0])
+    listed = [pixel_format.name for pixel_format in encoder.video_formats or [requested]]
+    pix_fmt = settings.pix_fmt or requested.name
+    if requested.name not in listed:
         if settings.pix_fmt:
             raise ValueError(f"{codec} does not take {pix_fmt}, only {', '.join(listed)}")
-        closest, _ = find_best_pix_fmt_of_list(listed, wanted, has_alpha(wanted))
+        closest, _ = find_best_pix_fmt_of_list(listed, requested, has_alpha(requested))
         pix_fmt = closest.name if closest else listed[0]
     if (codec, pix_fmt, settings.codec_profile) == ("prores_ks", "yuv422p10le", None):
         options["global_quality"] = str(_PRORES_QUANTIZER * _LAMBDA_PER_QUANTIZER)

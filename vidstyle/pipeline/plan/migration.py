@@ -33,7 +33,7 @@ from vidstyle.config.settings import Look, Settings
 from vidstyle.config.values import FLOW_ESTIMATORS, Position, schedule_entries
 from vidstyle.errors import MediaError, UsageError
 from vidstyle.limits import MAX_SIDE_PX
-from vidstyle.media.decoding.source import choose_render_format
+from vidstyle.media.decoding.source import Source, choose_render_format
 from vidstyle.media.encoding.output import output_kind
 from vidstyle.media.images.files import read_image, read_image_size
 from vidstyle.media.images.sequences import frame_files, frame_name, is_sequence, name_output_frames
@@ -46,6 +46,7 @@ from vidstyle.pipeline.plan.approval import approve_edit, read_approved_edit
 from vidstyle.pipeline.plan.fingerprint import Fingerprinter, describe_model, hash_weights
 from vidstyle.pipeline.plan.planning import lay_out
 from vidstyle.pipeline.plan.scans import (
+    ScannedShot,
     describe_cuts,
     describe_input,
     detects_cuts,
@@ -254,11 +255,7 @@ def _convert_scans(job: PreparedJob, workspace: Workspace, prefix: str) -> None:
 def _convert_keys(
     job: PreparedJob, workspace: Workspace, backlog: _Backlog, progress: Progress
 ) -> None:
-    """Gives the job's shots of format 2 today's keys, and removes them from the backlog.
-
-    A workspace that 1.8.0 has begun needs the input decoded again, to hash its unrounded times.
-    """
-
+    """Gives the job's shots of format 2 today's keys, and removes them from the backlog."""
     describe_new_model = cache(describe_model)  # a model's file can have half a gigabyte
 
     def describe_old_model(model: str) -> str:
@@ -268,18 +265,8 @@ def _convert_keys(
         return start if backlog.models.get(start) == whole else whole
 
     source, _ = job.open_sources()
-    scanned, old_scans = scan_looks(job, source, workspace.directory, progress), []
-    with closing(source.digested_frames()) as frames:
-        for shot, look in scanned:
-            key, indices = shot.frames_key, shot.scan.frames
-            if backlog.models:
-                progress.stage(f"converting frame {source.numbers[indices.start]}")
-                digests = [digest for _, digest in islice(frames, len(indices))]
-                times = [source.times[index] - source.times[indices.start] for index in indices]
-                unrounded = hash_frames(source, digests, times)
-                key = unrounded if unrounded in backlog.letterboxes else key
-            letterbox = backlog.letterboxes.get(key, shot.letterbox_key)
-            old_scans.append((shot._replace(frames_key=key, letterbox_key=letterbox), look))
+    scanned = scan_looks(job, source, workspace.directory, progress)
+    old_scans = [*_rebuild_scans(scanned, source, backlog, progress)]
     old = Layout(shots=Fingerprinter(job, source, describe_old_model).describe_shots(old_scans))
     new = Layout(shots=Fingerprinter(job, source, describe_new_model).describe_shots(scanned))
     job.stamps.check_all()
@@ -302,6 +289,26 @@ def _convert_keys(
     backlog.spared = {renamed.get(name, name) for name in backlog.spared}
     backlog.keys = unclaimed & _list_keys(workspace)
     backlog.write(workspace)
+
+
+def _rebuild_scans(
+    scanned: list[tuple[ScannedShot, int]], source: Source, backlog: _Backlog, progress: Progress
+) -> Iterator[tuple[ScannedShot, int]]:
+    """Yields the result of `scan_looks` with the digests of frames and letterboxes of format 2.
+
+    A workspace that 1.8.0 has begun needs the input decoded again, to hash its unrounded times.
+    """
+    with closing(source.digested_frames()) as frames:
+        for shot, look in scanned:
+            key, indices = shot.frames_key, shot.scan.frames
+            if backlog.models:
+                progress.stage(f"converting frame {source.numbers[indices.start]}")
+                digests = [digest for _, digest in islice(frames, len(indices))]
+                times = [source.times[index] - source.times[indices.start] for index in indices]
+                unrounded = hash_frames(source, digests, times)
+                key = unrounded if unrounded in backlog.letterboxes else key
+            letterbox = backlog.letterboxes.get(key, shot.letterbox_key)
+            yield shot._replace(frames_key=key, letterbox_key=letterbox), look
 
 
 def _replace_digests(workspace: Workspace, renamed: dict[str, str]) -> None:

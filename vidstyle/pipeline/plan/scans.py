@@ -165,8 +165,8 @@ def scan_shots(
         scanned = file and from_arrays(ScannedShot, read_arrays(file, "scanning the shot again"))
         if not (scanned and scanned.scan.first == start and scanned.scan.frames.stop in stops):
             shot = next(shot for shot in shots if shot.first == start)
-            place = f"{info.number + start}{shot.reason and f', since {shot.reason}'}"
-            logger.info("%s: shot %d starts at frame %s", info.path.name, shot.index + 1, place)
+            position = f"{info.number + start}{shot.reason and f', since {shot.reason}'}"
+            logger.info("%s: shot %d starts at frame %s", info.path.name, shot.index + 1, position)
             scanned = scan(shot.frames)
             if file:
                 write_arrays(file, to_arrays(scanned))
