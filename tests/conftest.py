@@ -13,6 +13,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from vidstyle.runtime import configure_allocators
+
 pytest.register_assert_rewrite("tests.pipeline.workers.worker_cases")
 
 if TYPE_CHECKING:
@@ -22,10 +24,10 @@ if TYPE_CHECKING:
 os.environ.update(
     MKL_CBWR="AUTO",  # as in the CLI, so that workers give bit-identical results
     OMP_NUM_THREADS="1",
-    OMP_WAIT_POLICY="PASSIVE",
     OPENCV_FOR_THREADS_NUM="1",
     VIDSTYLE_DEVICE="cpu",  # results on a GPU are not bit-identical
 )
+configure_allocators()
 os.environ.pop("RAY_ADDRESS", None)  # no test may reach a developer's cluster
 if platform.machine() in ("x86_64", "AMD64"):
     # L-BFGS amplifies rounding errors, which differ between processors with and without AVX-512.
