@@ -9,7 +9,7 @@ from itertools import count
 import pytest
 
 from vidstyle import concurrency
-from vidstyle.concurrency import TaskQueue, parallel_map, take_ahead, thread_count
+from vidstyle.concurrency import TaskQueue, parallel_map, read_ahead, take_ahead, thread_count
 
 THREADS = 3
 
@@ -80,6 +80,23 @@ def test_map_holds_no_result_that_has_been_taken():
     with closing(results):
         taken = [weakref.ref(next(results)) for _ in range(20)]
         assert not any(reference() for reference in taken[:-3])
+
+
+def test_closed_reader_ends_its_source_although_a_lane_still_holds_a_task(monkeypatch):
+    """A lane drops a task only after the task's end has been reported."""
+    held, submit = [], TaskQueue.submit
+
+    def submit_and_hold(queue, function, *arguments, **options):
+        held.append(function)
+        return submit(queue, function, *arguments, **options)
+
+    monkeypatch.setattr(TaskQueue, "submit", submit_and_hold)
+    before = set(threading.enumerate())
+    with closing(read_ahead(parallel_map(abs, count()))) as items:
+        assert next(items) == 0
+    left = set(threading.enumerate()) - before
+    held.clear()
+    assert not left
 
 
 def test_thread_count_is_limited_by_omp_num_threads(monkeypatch):

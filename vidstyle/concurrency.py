@@ -9,7 +9,7 @@ import os
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator
 from concurrent.futures import CancelledError, Future, ThreadPoolExecutor, wait
-from contextlib import closing, contextmanager, suppress
+from contextlib import contextmanager, suppress
 from contextvars import Context, ContextVar, copy_context
 from itertools import islice, repeat
 from threading import RLock, get_ident
@@ -205,6 +205,10 @@ def read_ahead[Item](items: Iterator[Item]) -> Generator[Item]:
     """Yields items other than None, which a lane reads a few items ahead."""
     count = thread_count() // 2 or 1
     read = parallel_map(lambda _: next(items, None), repeat(None), count, True, in_order=True)
-    with closing(read):
+    try:
         while (item := next(read)) is not None:
             yield item
+    finally:
+        read.close()
+        # A lane may still hold a finished task, which must not keep the source and its threads.
+        items = iter(())
