@@ -1,15 +1,24 @@
 """Tests for the bounded background work in `concurrency`."""
 
+import signal
 import threading
 import time
 import weakref
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from itertools import count
 
 import pytest
 
 from vidstyle import concurrency
-from vidstyle.concurrency import TaskQueue, parallel_map, read_ahead, take_ahead, thread_count
+from vidstyle.concurrency import (
+    TaskQueue,
+    keep_threads,
+    parallel_map,
+    read_ahead,
+    take_ahead,
+    thread_count,
+)
 
 THREADS = 3
 
@@ -97,6 +106,43 @@ def test_closed_reader_ends_its_source_although_a_lane_still_holds_a_task(monkey
     left = set(threading.enumerate()) - before
     held.clear()
     assert not left
+
+
+def test_job_ends_the_threads_of_maps_that_it_leaves_open():
+    before = set(threading.enumerate())
+    with closing(read_ahead(parallel_map(abs, count()))) as items:
+        with keep_threads():
+            assert next(items) == 0
+        assert set(threading.enumerate()) <= before
+
+
+def test_job_leaves_the_maps_of_its_caller_open():
+    with closing(read_ahead(parallel_map(abs, range(99)))) as items:
+        assert next(items) == 0
+        with keep_threads():
+            pass
+        assert [*items] == [*range(1, 99)]
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+def test_signal_interrupts_only_once_the_task_is_queued(number, monkeypatch):
+    submit, has_run = ThreadPoolExecutor.submit, threading.Event()
+
+    def signal_and_submit(*arguments):
+        signal.raise_signal(number)
+        return submit(*arguments)
+
+    monkeypatch.setattr(ThreadPoolExecutor, "submit", signal_and_submit)
+    previous = signal.signal(number, signal.default_int_handler)
+    try:
+        with TaskQueue() as tasks:
+            with pytest.raises(KeyboardInterrupt):
+                tasks.submit(has_run.set)
+            tasks.join()
+        assert signal.getsignal(number) is signal.default_int_handler
+    finally:
+        signal.signal(number, previous)
+    assert has_run.is_set()
 
 
 def test_thread_count_is_limited_by_omp_num_threads(monkeypatch):

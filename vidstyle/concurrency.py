@@ -6,13 +6,14 @@ a decoder, and are started as needed. OpenCV, NumPy, PyAV and torch release the 
 """
 
 import os
+import signal
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator
 from concurrent.futures import CancelledError, Future, ThreadPoolExecutor, wait
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from contextvars import Context, ContextVar, copy_context
 from itertools import islice, repeat
-from threading import RLock, get_ident
+from threading import RLock, get_ident, main_thread
 from typing import Any, Self
 
 from vidstyle.runtime import count_machine_cores
@@ -25,6 +26,8 @@ _MAX_WORKERS, _MAX_LANES = 16, 256
 stop_conditions: ContextVar[tuple[Callable[[], bool], ...]] = ContextVar("stop", default=())
 """Functions that each return True once the current work is abandoned. The task of a `TaskQueue`
 inherits the conditions of its caller, and is also abandoned once the queue is closed."""
+_job_queues: ContextVar[ExitStack | None] = ContextVar("job_queues", default=None)
+"""The queues that the current job has opened, which `keep_threads` closes."""
 
 
 def stop_if_abandoned() -> None:
@@ -45,6 +48,20 @@ def count_cores() -> int:
     if limit.isdigit():
         cores = min(cores, int(limit))
     return max(cores, 1)
+
+
+@contextmanager
+def _defer_signals() -> Iterator[None]:
+    """Runs Python's handlers of Ctrl-C and SIGTERM only after a block that never waits for long.
+
+    A KeyboardInterrupt inside `concurrent.futures` can leave a lock held, and the process hanging.
+    """
+    numbers = (signal.SIGINT, signal.SIGTERM) if get_ident() == main_thread().ident else ()
+    with ExitStack() as received, ExitStack() as handlers:
+        for number in filter(lambda number: callable(signal.getsignal(number)), numbers):
+            handler = signal.signal(number, lambda n, _: received.callback(signal.raise_signal, n))
+            handlers.callback(signal.signal, number, handler)
+        yield
 
 
 class _Pools:
@@ -111,6 +128,8 @@ class TaskQueue:
         self._pool = _pools.acquire(is_lane)
         self._futures: set[_Task] = set()
         self._is_closed = False
+        if queues := _job_queues.get():
+            queues.push(self)
 
     def __enter__(self) -> Self:
         return self
@@ -143,14 +162,10 @@ class TaskQueue:
         context = copy_context()
         context.run(stop_conditions.set, (*stop_conditions.get(), lambda: self._is_closed))
         task = _Task(self._pool, context, after, function, *arguments)
-        try:
+        with _defer_signals():
             self._futures.add(task)
             task.add_done_callback(self._futures.discard)
             task.start()
-        except KeyboardInterrupt:  # `join` must not wait for a task that never starts
-            if task.cancel():
-                self._futures.discard(task)
-            raise
         return task
 
     def map[Result](
@@ -168,8 +183,12 @@ class TaskQueue:
 
 @contextmanager
 def keep_threads() -> Iterator[None]:
-    """Keeps the pools between the maps of a block or a function, such as a job."""
-    with TaskQueue():
+    """Keeps the pools between the maps of a job, and closes the maps that the job leaves open.
+
+    A traceback would otherwise keep suspended maps, and so their threads, after the job has failed.
+    """
+    with TaskQueue(), ExitStack() as queues:
+        queues.callback(_job_queues.reset, _job_queues.set(queues))
         yield
 
 

@@ -16,7 +16,7 @@ import numpy as np
 import torch
 from PIL import Image
 
-from vidstyle.concurrency import keep_threads
+from vidstyle.concurrency import TaskQueue
 from vidstyle.config.loading import Presets
 from vidstyle.config.sections import FLAG_TABLE
 from vidstyle.config.settings import Settings
@@ -417,7 +417,7 @@ def _isolate(results: Generator[Any]) -> Generator[Any]:
     a failed allocation raises `OutOfMemoryError`. The caller's settings are restored before the
     item is yielded, which a `with` block inside the generator would not do.
     """
-    with keep_threads(), closing(results):
+    with TaskQueue(), closing(results):  # the queue keeps the pools between the maps
         while True:
             with translate_memory_errors(), default_torch_state():
                 result = next(results, None)
