@@ -52,9 +52,10 @@ def count_cores() -> int:
 
 @contextmanager
 def _defer_signals() -> Iterator[None]:
-    """Runs Python's handlers of Ctrl-C and SIGTERM only after a block that never waits for long.
+    """Defers the Python handlers of SIGINT and SIGTERM until the `with` block ends.
 
-    A KeyboardInterrupt inside `concurrent.futures` can leave a lock held, and the process hanging.
+    A KeyboardInterrupt inside `concurrent.futures` can leave a lock held, which hangs the process.
+    The block cannot be interrupted, so it must be short.
     """
     numbers = (signal.SIGINT, signal.SIGTERM) if get_ident() == main_thread().ident else ()
     with ExitStack() as received, ExitStack() as handlers:
