@@ -1,16 +1,20 @@
 """Tests for the bounded background work in `concurrency`."""
 
+import os
 import signal
+import subprocess
+import sys
 import threading
 import time
 import weakref
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future
 from contextlib import closing
 from itertools import count
 
 import pytest
 
 from vidstyle import concurrency
+from vidstyle.cli.signals import interrupt_on_signals
 from vidstyle.concurrency import (
     TaskQueue,
     keep_threads,
@@ -125,24 +129,54 @@ def test_job_leaves_the_maps_of_its_caller_open():
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
-def test_signal_interrupts_only_once_the_task_is_queued(number, monkeypatch):
-    submit, has_run = ThreadPoolExecutor.submit, threading.Event()
+def test_command_is_not_interrupted_between_taking_a_lock_and_guarding_it(number):
+    def signal_at_return(frame, event, _):
+        if event == "return" and frame.f_code is threading.Condition.__enter__.__code__:
+            sys.setprofile(None)
+            signal.getsignal(number)(number, frame)
 
-    def signal_and_submit(*arguments):
-        signal.raise_signal(number)
-        return submit(*arguments)
+    future = Future()
+    with interrupt_on_signals("") as received, pytest.raises(KeyboardInterrupt):  # noqa: PT012
+        sys.setprofile(signal_at_return)
+        future.done()
+        for _ in range(6000):
+            time.sleep(0.01)
+    assert received == [number]
+    finisher = threading.Thread(target=future.set_result, args=(1,), daemon=True)
+    finisher.start()
+    finisher.join(10)
+    assert not finisher.is_alive()
 
-    monkeypatch.setattr(ThreadPoolExecutor, "submit", signal_and_submit)
-    previous = signal.signal(number, signal.default_int_handler)
-    try:
-        with TaskQueue() as tasks:
-            with pytest.raises(KeyboardInterrupt):
-                tasks.submit(has_run.set)
-            tasks.join()
-        assert signal.getsignal(number) is signal.default_int_handler
-    finally:
-        signal.signal(number, previous)
-    assert has_run.is_set()
+
+def test_command_ends_although_its_job_ignores_the_interrupt():
+    script = """if True:
+        import signal, time
+        from vidstyle.cli import signals
+
+        signals._MAX_CLEANUP_SECONDS = 0.1
+        with signals.interrupt_on_signals("Interrupted."):
+            try:
+                signal.raise_signal(signal.SIGTERM)
+            except KeyboardInterrupt:
+                time.sleep(30)
+    """
+    result = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True)
+    assert (result.returncode, result.stderr) == (128 + signal.SIGTERM, "Interrupted.\n")
+
+
+@pytest.mark.skipif(not hasattr(os, "fork"), reason="needs fork")
+@pytest.mark.filterwarnings("ignore:This process .* is multi-threaded")
+def test_forked_child_has_threads_after_it_drops_an_inherited_map():
+    with closing(parallel_map(abs, count())) as inherited:
+        next(inherited)
+        if not (child := os.fork()):
+            try:
+                signal.alarm(20)
+                inherited.close()
+                os._exit([*parallel_map(abs, [-1, -2])] != [1, 2])
+            finally:
+                os._exit(2)
+    assert os.waitpid(child, 0)[1] == 0
 
 
 def test_thread_count_is_limited_by_omp_num_threads(monkeypatch):

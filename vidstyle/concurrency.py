@@ -6,14 +6,13 @@ a decoder, and are started as needed. OpenCV, NumPy, PyAV and torch release the 
 """
 
 import os
-import signal
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator
 from concurrent.futures import CancelledError, Future, ThreadPoolExecutor, wait
 from contextlib import ExitStack, contextmanager, suppress
 from contextvars import Context, ContextVar, copy_context
 from itertools import islice, repeat
-from threading import RLock, get_ident, main_thread
+from threading import RLock, get_ident
 from typing import Any, Self
 
 from vidstyle.runtime import count_machine_cores
@@ -48,21 +47,6 @@ def count_cores() -> int:
     if limit.isdigit():
         cores = min(cores, int(limit))
     return max(cores, 1)
-
-
-@contextmanager
-def _defer_signals() -> Iterator[None]:
-    """Defers the Python handlers of SIGINT and SIGTERM until the `with` block ends.
-
-    A KeyboardInterrupt inside `concurrent.futures` can leave a lock held, which hangs the process.
-    The block cannot be interrupted, so it must be short.
-    """
-    numbers = (signal.SIGINT, signal.SIGTERM) if get_ident() == main_thread().ident else ()
-    with ExitStack() as received, ExitStack() as handlers:
-        for number in filter(lambda number: callable(signal.getsignal(number)), numbers):
-            handler = signal.signal(number, lambda n, _: received.callback(signal.raise_signal, n))
-            handlers.callback(signal.signal, number, handler)
-        yield
 
 
 class _Pools:
@@ -129,6 +113,7 @@ class TaskQueue:
         self._pool = _pools.acquire(is_lane)
         self._futures: set[_Task] = set()
         self._is_closed = False
+        self._process = os.getpid()
         if queues := _job_queues.get():
             queues.push(self)
 
@@ -140,7 +125,7 @@ class TaskQueue:
 
     def close(self) -> None:
         """Cancels pending tasks, and waits until running tasks end or call `stop_if_abandoned`."""
-        if not self._is_closed:
+        if not self._is_closed and self._process == os.getpid():  # a fork inherits no threads
             self._is_closed = True
             try:
                 running = [task for task in self._futures.copy() if not task.cancel()]
@@ -163,10 +148,9 @@ class TaskQueue:
         context = copy_context()
         context.run(stop_conditions.set, (*stop_conditions.get(), lambda: self._is_closed))
         task = _Task(self._pool, context, after, function, *arguments)
-        with _defer_signals():
-            self._futures.add(task)
-            task.add_done_callback(self._futures.discard)
-            task.start()
+        task.start()  # first, so that an interrupt leaves no task that is awaited but never runs
+        self._futures.add(task)
+        task.add_done_callback(self._futures.discard)
         return task
 
     def map[Result](

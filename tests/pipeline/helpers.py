@@ -3,6 +3,7 @@
 import json
 from contextlib import suppress
 from fractions import Fraction
+from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -11,7 +12,7 @@ import numpy as np
 import numpy.typing as npt
 import pytest
 
-from tests.clips import make_clip, moving
+from tests.clips import make_clip, moving, read_frames
 from tests.scenes import Scene, procedural_image
 from vidstyle.config.sections import SourceSettings
 from vidstyle.config.settings import Settings
@@ -78,6 +79,14 @@ def make_wooden_take(path: Path, frames: int) -> Path:
     wall = np.add(grain, (190, 145, 110)).astype(np.uint8)
     images = [wall[:, t : t + 48].copy() for t in range(frames)]
     return make_clip(path, images, codec="ffv1", pix_fmt="bgr0")
+
+
+@cache
+def read_shot(name: str) -> list[ImageArray]:
+    """Returns nine frames of 96×54 of the sample clip "a", "b", "c" or "d"."""
+    clips = {"a": "clip.mp4", "b": "cockatoo.mp4", "c": "city.mp4", "d": "rabbit.mp4"}
+    images = read_frames(Path(__file__).parents[2] / "sample_media" / clips[name])[:9]
+    return [cv2.resize(image, (96, 54), interpolation=cv2.INTER_AREA) for image in images]
 
 
 def make_style(path: Path, seed: int = 3) -> Path:

@@ -1209,6 +1209,46 @@ def test_result_of_an_old_upload_is_kept_for_a_week(studio, tmp_path):
     assert "kept for a week" in properties_of(studio, "retention")["value"]
 
 
+def test_running_studio_deletes_what_has_expired(tmp_path, monkeypatch):
+    upload = tmp_path / "studio" / "upload"
+
+    def age_upload_then_quit(_):
+        if (tmp_path / "has-slept").exists():
+            raise KeyboardInterrupt
+        (tmp_path / "has-slept").touch()
+        upload.mkdir(parents=True)
+        os.utime(upload, (0, 0))
+
+    monkeypatch.setenv("GRADIO_TEMP_DIR", "")  # restores the variable that the studio sets
+    monkeypatch.setattr("vidstyle.studio.find_cache_directory", lambda: tmp_path)
+    monkeypatch.setattr("vidstyle.studio.launch", lambda *_: None)
+    monkeypatch.setattr("vidstyle.studio.build_page", lambda _: nullcontext(Mock()))
+    monkeypatch.setattr("vidstyle.studio.signal", Mock())
+    monkeypatch.setattr("vidstyle.studio.time", Mock(time=time.time, sleep=age_upload_then_quit))
+    with pytest.raises(KeyboardInterrupt):
+        main(None, [], "cpu")
+    assert not upload.exists()
+
+
+def test_page_forgets_an_expired_result_and_then_its_unused_input(studio, tmp_path):
+    studio.upload_names[studio.parameters.source.info.path] = "clip.mp4"
+    wait_for_preview(studio)
+    run_job(studio, last_frame=1)
+    os.utime(studio.result.parent, (0, 0))
+    os.utime(tmp_path / "upload", (0, 0))
+    studio.update(strength=0.5)
+    studio.survey_future.result()
+    delete_expired_uploads(tmp_path)
+    studio.forget_deleted_files()
+    assert studio.result is None
+    assert studio.previews
+    os.utime(tmp_path / "upload", (0, 0))
+    delete_expired_uploads(tmp_path)
+    studio.forget_deleted_files()
+    assert not studio.previews
+    assert not properties_of(studio, "preview")["value"]
+
+
 def measure_contrast(tab, selector):
     """Returns the WCAG contrast ratio between an element's text and the page's background."""
     colors = tab.locator(selector).first.evaluate(

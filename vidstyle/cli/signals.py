@@ -1,9 +1,18 @@
 """Turns Ctrl-C and SIGTERM into one KeyboardInterrupt, so that a job can save its frames."""
 
+import _thread
 import os
 import signal
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from threading import Condition
+from types import FrameType
+
+_MAX_CLEANUP_SECONDS = 20
+"""Time after the first signal at which the process ends, even if the job has not."""
+_LOCKING_MODULES = "threading", "concurrent.futures", "vidstyle.concurrency", __name__
+"""The modules in which a KeyboardInterrupt can leave a lock held, and so hang other threads."""
 
 
 @contextmanager
@@ -12,24 +21,40 @@ def interrupt_on_signals(message: str) -> Iterator[list[int]]:
 
     The first signal raises KeyboardInterrupt, so that the job can save its frames. A second signal
     ends the process at once: another exception would break the saving, whereas a killed job can
-    resume. SIGTERM needs a handler because process 1 of a container otherwise ignores the signal.
+    resume. So does a job that takes too long to end. SIGTERM needs a handler because process 1 of
+    a container otherwise ignores the signal.
 
     Args:
-        message: the line to print to stderr if a second signal ends the process.
+        message: the line to print to stderr if the process is ended at once.
 
     Yields:
         An empty list, to which the first signal's number is appended, for the exit code. The
         exception cannot carry the number, since Ray raises a KeyboardInterrupt of its own.
     """
     received: list[int] = []
+    is_raised = has_ended = False
 
-    def interrupt(number: int, _: object) -> None:
-        if received:
+    def end_process(number: int, delay_seconds: float = 0) -> None:
+        time.sleep(delay_seconds)
+        if not has_ended:
             line = ("\n" if os.isatty(2) else "") + message + "\n"
             with suppress(OSError):
                 os.write(2, line.encode())  # `sys.stderr` is not reentrant
             os._exit(128 + number)
-        received.append(number)
+
+    def interrupt(number: int, frame: FrameType | None) -> None:
+        nonlocal is_raised
+        if is_raised:
+            end_process(number)
+        # A `threading.Thread` would need locks that the interrupted code may hold.
+        if not received:
+            received.append(number)
+            _thread.start_new_thread(end_process, (number, _MAX_CLEANUP_SECONDS))
+        if frame and _handles_locks(frame):
+            # Tries again in a moment.
+            _thread.start_new_thread(_thread.interrupt_main, (signal.Signals(number),))
+            return
+        is_raised = True
         raise KeyboardInterrupt
 
     numbers = [signal.SIGTERM]
@@ -39,8 +64,15 @@ def interrupt_on_signals(message: str) -> Iterator[list[int]]:
     try:
         yield received
     finally:
+        has_ended = True
         for number, handler in previous.items():
             signal.signal(number, handler)
+
+
+def _handles_locks(frame: FrameType) -> bool:
+    """Returns whether a frame may be taking or releasing a lock. A waiting thread holds none."""
+    is_waiting = frame.f_code is Condition.wait.__code__
+    return not is_waiting and frame.f_globals.get("__name__", "").startswith(_LOCKING_MODULES)
 
 
 @contextmanager

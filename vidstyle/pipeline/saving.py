@@ -73,4 +73,4 @@ def save_frames(
             tasks.join()  # leaving the queue would cancel the pending frames
     # No run needs the last frame's checkpoint: the next frame is finished, or begins a segment.
     if last is not None:
-        store.delete_checkpoint(last.result()[0])
+        store.delete_checkpoints([last.result()[0]])

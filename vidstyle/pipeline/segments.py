@@ -179,8 +179,7 @@ def _list_gaps(store: FrameStore, scan: ShotScan, gaps: list[range]) -> list[Seg
     shot = store.shot_of(scan.first)
     missing = {*shot.frames} - store.finished_frames()
     if missing.difference(*gaps):
-        for index in store.find_checkpoints(shot.frames):
-            store.delete_checkpoint(index)
+        store.delete_checkpoints(store.find_checkpoints(shot.frames))
         store.save_gaps(shot.first, missing)
         gaps = store.load_gaps(shot.first) or []
     # The approved frames' colours were fitted to the first of them, unless that was trimmed.

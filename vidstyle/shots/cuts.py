@@ -310,8 +310,7 @@ def _measure_colors(window: _Window, earlier: int, later: int) -> float:
 def _measure_frame(frame: Frame) -> _FrameGroup:
     """Returns a group of one frame, with all that does not depend on other frames."""
     thumbnail = make_thumbnail(frame.rgb)
-    cells = thumbnail.colors.mean(axis=2).round().astype(np.uint8).ravel()
-    return _FrameGroup([replace(frame, cells=cells)], thumbnail, measure_lines(frame.rgb))
+    return _FrameGroup([replace(frame, cells=thumbnail.cells)], thumbnail, measure_lines(frame.rgb))
 
 
 def _group_duplicates(singles: Iterator[_FrameGroup]) -> Iterator[_FrameGroup]:

@@ -60,6 +60,11 @@ class Thumbnail(NamedTuple):
     """The standard deviation of `grey`, without noise."""
 
     @property
+    def cells(self) -> ImageUint8:
+        """The grey level of each cell, (C,), as `Frame.cells` holds them."""
+        return np.asarray(self.colors.mean(axis=2).round(), np.uint8).ravel()
+
+    @property
     def is_card(self) -> bool:
         """Whether most of the frame has one grey level, as under a title or a drawn figure."""
         is_flat = np.abs(self.grey - np.median(self.grey)) <= 2 * MAX_NOISE_GREY_LEVELS

@@ -9,9 +9,9 @@ import os
 import secrets
 import signal
 import socket
-import threading
 import time
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 from urllib.request import getproxies_environment
@@ -24,11 +24,13 @@ from vidstyle.errors import UsageError
 from vidstyle.paths import delete_directory, find_cache_directory
 from vidstyle.studio.access import LOCAL_MIDDLEWARE
 from vidstyle.studio.page import LAUNCH_OPTIONS, build_page
-from vidstyle.studio.results import find_results
+from vidstyle.studio.results import DIRECTORY_PREFIX, find_results
 from vidstyle.studio.session import Studio
 
 _RETENTION_SECONDS = 7 * 24 * 3600
 """Time since their last use after which uploads and their outputs are deleted, in seconds."""
+_EXPIRY_INTERVAL_SECONDS = 600
+"""Time between two searches of a running studio for expired files, in seconds."""
 _MAX_PAGE_LOAD_SECONDS = 15
 """Longest time, in seconds, for which the first preview waits for a browser to load the page."""
 
@@ -57,7 +59,10 @@ def main(source: Path | None, styles: Sequence[Path], device: str, host: str | N
         with build_page(studio) as page:
             page.load(start_tasks, api_visibility="private")
         launch(page, host)
-        threading.Event().wait()
+        while True:
+            time.sleep(_EXPIRY_INTERVAL_SECONDS)
+            if not studio.is_running:
+                delete_expired_uploads(cache)
 
 
 def launch(page: gr.Blocks, host: str | None) -> None:
@@ -94,11 +99,17 @@ def launch(page: gr.Blocks, host: str | None) -> None:
 
 
 def delete_expired_uploads(cache: Path) -> None:
-    """Deletes the uploads that have not been used for a week, together with their outputs."""
+    """Deletes the uploads that have not been used for a week, and the results that are as old."""
+    limit = time.time() - _RETENTION_SECONDS
     for upload in cache.glob("*/"):
-        # Each new job updates the modification time of its upload's directory.
-        if upload.stat().st_mtime < time.time() - _RETENTION_SECONDS:
-            delete_directory(upload)
+        with suppress(OSError):  # the next search tries again
+            # Each preview and each job updates the modification time of its uploads' directories.
+            if (used := upload.stat().st_mtime) < limit:
+                delete_directory(upload)
+            for result in upload.glob(f"{DIRECTORY_PREFIX}*"):
+                if result.stat().st_mtime < limit:
+                    delete_directory(result)
+                    os.utime(upload, (used, used))
 
 
 def bundled_styles() -> list[Path]:

@@ -79,6 +79,7 @@ def build_page(studio: Studio) -> gr.Blocks:
 
     def sync(previous: Snapshot) -> dict[Any, Any]:
         """Returns the component updates for a tab that currently displays the state `previous`."""
+        studio.forget_deleted_files()
         is_idle = studio.survey_future.done()
         interval = _IDLE_POLL_INTERVAL_SECONDS if is_idle else _POLL_INTERVAL_SECONDS
         render(studio, declare)  # after choosing the interval, so as not to miss a task's end

@@ -197,6 +197,13 @@ class Parameters:
         """A copy of `job` with a fixed output, so that all jobs on the input share a workspace."""
         return replace(self.job, output=self.directory / f"stylized{self.job.output.suffix}")
 
+    @property
+    def files(self) -> set[Path]:
+        """The input, the styles of all looks, and the paintings."""
+        styles = (style for look in self.looks.values() for style in look.get("styles", ()))
+        names = *self.styles, *styles, *self.paintings.values()
+        return {self.source.info.path, *map(Path, names)}
+
     @cached_property
     def job(self) -> Job:
         """The job that stylizes the chosen range of frames at the chosen output size."""

@@ -8,13 +8,13 @@ from itertools import count
 from pathlib import Path
 from urllib.parse import quote
 
-_DIRECTORY_PREFIX = "result-"
+DIRECTORY_PREFIX = "result-"
 """Start of the name of a result's directory. An upload cannot create a directory."""
 
 
 def find_results(cache: Path) -> list[Path]:
     """Returns the results in the studio's cache, oldest first."""
-    return sorted(cache.glob(f"*/{_DIRECTORY_PREFIX}*/*"), key=lambda file: file.stat().st_mtime)
+    return sorted(cache.glob(f"*/{DIRECTORY_PREFIX}*/*"), key=lambda file: file.stat().st_mtime)
 
 
 def keep_result(output: Path, name: Path, upload: Path, earlier: Sequence[Path]) -> Path:
@@ -22,7 +22,7 @@ def keep_result(output: Path, name: Path, upload: Path, earlier: Sequence[Path])
     taken = {file.name for file in earlier}
     names = (name.with_stem(f"{name.stem}.{number}") if number > 1 else name for number in count(1))
     # Each result needs its own URL, or the browser would keep showing the previous result.
-    directory = tempfile.mkdtemp(prefix=_DIRECTORY_PREFIX, dir=upload.parent)
+    directory = tempfile.mkdtemp(prefix=DIRECTORY_PREFIX, dir=upload.parent)
     return output.replace(directory / next(name for name in names if name.name not in taken))
 
 

@@ -1,5 +1,6 @@
 """The server-side state of the studio, and the event handlers that change it."""
 
+import os
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import CancelledError, ThreadPoolExecutor
@@ -71,8 +72,16 @@ class Studio:
     ) -> None:
         self.available_styles = [*map(str, styles)]
         self.upload_names: dict[Path, str] = {}
+        self._executor = ThreadPoolExecutor(1)
+        self.result: Path | None = None
+        self.results = [*results]
+        self._close_input(device)
+        self.result_parameters = self.parameters
+
+    def _close_input(self, device: str) -> None:
+        """Shows the empty page."""
         self.warnings: Warnings = {}
-        placeholder = open_source(styles[-1])  # styles[0] may be a huge scan
+        placeholder = open_source(Path(self.available_styles[-1]))  # the first may be a huge scan
         selection = Selection(placeholder)
         selected = self.available_styles[:1]
         self.parameters = Parameters(placeholder, selection, {}, selected, device=device)
@@ -80,15 +89,22 @@ class Studio:
         self.previews: dict[Job, FramePreview] = {}
         self.video_job = VideoJob(self.parameters)
         self.task: FramePreview | VideoJob = self.preview
-        self._executor = ThreadPoolExecutor(1)
         self.future = self._executor.submit(lambda: None)
-        self.result: Path | None = None
-        self.result_parameters = self.parameters
-        self.results = [*results]
         self.survey = Survey(self.parameters, self.task, None)
         self.survey_future = self.future
         self.awaited_styles: dict[Shot, list[str]] = {}
         self._requested_frame = 0
+
+    def forget_deleted_files(self) -> None:
+        """Removes the expired uploads and results from the page."""
+        if self.result and not self.result.exists():
+            self.result = None
+        deleted = {path for path in self.upload_names if not path.exists()}
+        if deleted and not self.is_running:
+            self.upload_names = {x: self.upload_names[x] for x in {*self.upload_names} - deleted}
+            self.available_styles = [x for x in self.available_styles if Path(x) not in deleted]
+            if deleted & self.parameters.files:
+                self._close_input(self.parameters.device)
 
     @property
     def is_running(self) -> bool:
@@ -367,6 +383,8 @@ class Studio:
 
     def _show_preview(self, parameters: Parameters, is_idle: bool = False) -> None:
         """Displays a preview of the parameters, reusing a cached preview that has an equal job."""
+        for upload in filter(Path.exists, parameters.files & self.upload_names.keys()):
+            os.utime(upload.parent)  # an upload expires a week after its last use
         preview = FramePreview(parameters)
         preview.images = self.preview.images  # avoids flashing the unstylized frame
         if parameters.content is not self.parameters.content:

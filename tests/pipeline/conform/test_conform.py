@@ -1,15 +1,15 @@
 """After a new, lossy export, `conform` keeps the approved frames, and looks follow their shots."""
 
+import re
 import shlex
 import shutil
-from functools import cache
 from pathlib import Path
 
 import cv2
 import numpy as np
 import pytest
 
-from tests.clips import make_clip, read_frames
+from tests.clips import make_clip
 from tests.pipeline.helpers import (
     Interrupted,
     JoinInterrupter,
@@ -17,23 +17,17 @@ from tests.pipeline.helpers import (
     cheap_keywords,
     fast_flags,
     make_style,
+    read_shot,
     read_stack,
+    shorten_chunks,
     write_png,
 )
 from vidstyle import UsageError, cli, conform, stylize
 from vidstyle.pipeline.workspace.frame_store import FrameStore
 
-MEDIA = Path(__file__).parents[3] / "sample_media"
-CLIPS = {"a": "clip.mp4", "b": "cockatoo.mp4", "c": "city.mp4", "d": "rabbit.mp4"}
 LOOKS = "seed = 0\n\n[[shots]]  # the bird\nat = '7f'\nstyle = 'other.png'\nseed = 1\n"
 """The seed tells the two looks apart even with a style weight of 0."""
 STYLED = {"style_weight": 1}
-
-
-@cache
-def read_shot(name):
-    images = read_frames(MEDIA / CLIPS[name])[:9]
-    return [cv2.resize(image, (96, 54), interpolation=cv2.INTER_AREA) for image in images]
 
 
 def export(name, pieces):
@@ -101,7 +95,7 @@ def test_swapped_and_trimmed_shots_are_kept_by_the_printed_command(capsys):
 def test_longer_shot_keeps_its_look_and_a_new_shot_gets_none(caplog):
     run(stylize, "edit1.mp4", preset="looks.toml")
     result = run(conform, export("edit2.mp4", "d04 c06 b09"), preset="looks.toml")
-    statuses = ["new", "kept", "kept, but 3 frames are new or changed", "gone"]
+    statuses = ["new", "kept", "kept, but 16f to 18f are new", "gone"]
     assert [shot.status for shot in result.shots] == statuses
     assert run_next("edit2.mp4", result) == [*range(4), *range(16, 19)]
     assert "--conform" not in caplog.text
@@ -267,3 +261,37 @@ def test_shot_that_cannot_have_gaps_is_stylized_whole(keywords):
     run(stylize, export("edit1.mp4", "a06"), **keywords)
     result = run(conform, export("edit2.mp4", "a08"), **keywords)
     assert run_next("edit2.mp4", result) == [*range(8)]
+
+
+@pytest.mark.parametrize("is_lossless", [True, False])
+def test_frames_that_a_resumed_job_lacks_are_not_called_new(is_lossless, caplog, monkeypatch):
+    def write(name, order):
+        images = [image for clip in order for image in read_shot(clip)[:6]]
+        options = {"codec": "ffv1", "pix_fmt": "bgr0"} if is_lossless else {}
+        return make_clip(Path(name), images, **options)
+
+    shorten_chunks(monkeypatch, 3)
+    keywords = cheap_keywords(codec="ffv1", style_weight=0)
+    with pytest.raises(Interrupted):
+        stylize(write("1.mkv", "ab"), "style.png", "out.mkv", progress=Recorder(7), **keywords)
+    run(stylize, "1.mkv")
+    saved = FrameStore(Path("out.mkv.vidstyle")).saved_frames()
+    assert 0 not in saved
+    assert f"has encoded and deleted {12 - len(saved)} frames" in caplog.text
+    assert "add --fresh" in caplog.text
+    files = {*Path("out.mkv.vidstyle").glob("frames/*")}
+    result = run(conform, write("2.mkv", "ba"))
+    assert all(map(Path.exists, files))
+    # The unchanged shot keeps its chunks.
+    assert re.fullmatch("kept" if is_lossless else ".* were deleted", result.shots[1].status)
+    assert "new" not in result.shots[1].status
+    assert len(run_next("2.mkv", result)) == (0 if is_lossless else 12 - len(saved))
+
+
+def test_look_follows_a_fast_shot_of_which_the_frame_rate_now_selects_other_frames():
+    slow = read_shot("a")[:8]
+    fast = [np.roll(image, 5 * n, 1) for n, image in enumerate(read_shot("b")[:8])]
+    keywords = {"fps": 12, "shots": [{"at": "12f", "strength": 0.5}]}
+    run(stylize, make_clip(Path("edit1.mp4"), slow + fast, rate=24), **keywords)
+    result = run(conform, make_clip(Path("edit2.mp4"), slow[1:] + fast, rate=24), **keywords)
+    assert result.keywords["shots"] == [{"at": "12f", "strength": 0.5}]

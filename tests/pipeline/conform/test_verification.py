@@ -9,6 +9,7 @@ import av
 import cv2
 import numpy as np
 import pytest
+from PIL import Image
 
 from vidstyle.pipeline.conform.verification import find_unchanged_frames
 from vidstyle.pipeline.workspace.proofs import read_proof, write_proof
@@ -75,6 +76,28 @@ def test_change_costs_its_frames(proofs, name):
     is_unchanged = find_unchanged_frames(zip(proofs, images, strict=True))
     assert not is_unchanged[3:9].any()
     assert is_unchanged[[0, 1, 2, 10, 11]].all()  # the codec takes a frame to restore a blur
+
+
+@pytest.mark.parametrize(("ink", "paper"), [((255, 255, 0), (0, 0, 255)), (3 * [255], (255, 0, 0))])
+def test_unchanged_coloured_title_equals_its_proof(tmp_path, ink, paper):
+    card = cv2.putText(np.full((180, 320, 3), paper, np.uint8), "Score 12", (60, 99), 0, 1, ink, 2)
+    Image.fromarray(card).save(tmp_path / "proof.jpg", quality=90)  # as 1.10.0 has stored it
+    assert find_unchanged_frames(6 * [(read_proof(tmp_path / "proof.jpg"), card)]).all()
+
+
+def test_faint_spot_is_a_change_only_if_it_lasts():
+    wall = np.full((180, 320, 3), 128, np.uint8)
+    spotted = wall.copy()
+    spotted[80:96, 160:176] += 3
+    assert find_unchanged_frames((wall, x) for x in [spotted, wall, spotted, spotted]).all()
+    assert not find_unchanged_frames(4 * [(wall, spotted)]).any()
+
+
+def test_pattern_on_the_whole_frame_is_not_taken_for_noise():
+    wall = np.full((180, 320, 3), 128, np.uint8)
+    stripes = np.sin(np.arange(320) * np.pi / 4)[:, None]
+    assert find_unchanged_frames([(wall, np.uint8(wall + np.rint(1 * stripes)))]).all()
+    assert not find_unchanged_frames([(wall, np.uint8(wall + np.rint(6 * stripes)))]).any()
 
 
 def test_short_lapse_between_changed_frames_counts_as_changed(proofs):

@@ -150,7 +150,7 @@ def test_late_frame_costs_only_its_shot(film, name, clock, late):
 def write_as_1_8(film):
     """Gives a workspace the format of 1.8.0, and removes the fields that its layout lacked."""
     manifest = json.loads((film.workspace / "job.json").read_text()) | {"format": 2}
-    for name in "is_kept", "is_trial", "is_new_version":
+    for name in "is_kept", "is_trial", "retained":
         del manifest["layout"][name]
     (film.workspace / "job.json").write_text(json.dumps(manifest))
 

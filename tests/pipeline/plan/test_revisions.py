@@ -109,7 +109,7 @@ def test_wrong_command_is_taken_back_without_stylizing(finished_film):
         film.run(Recorder(stop_after=1), seed=2)
     film.edit("c")
     film.run(seed=1)
-    film.run(seed=1, strength=0.5)  # no version, since it only encodes
+    film.run(seed=1, strength=0.5)  # replaces no shot
     film.edit("ab")
     assert not film.run().frames
     np.testing.assert_array_equal(read_stack(film.output), approved)
@@ -124,6 +124,22 @@ def test_only_one_replaced_version_stays(plain_film):
     film.run(seed=2)
     assert len([*film.workspace.rglob("*.png")]) == 12
     assert not film.run(seed=1).frames
+
+
+def test_interrupted_job_outlasts_a_new_encoding_while_there_is_room(plain_film):
+    film = plain_film
+    film.run()
+    with pytest.raises(Interrupted):
+        film.run(Recorder(stop_after=3), seed=1)
+    film.run(strength=0.5)
+    assert {*film.run(seed=1).frames} <= {3, 4, 5}
+
+
+def test_kept_workspace_outlasts_its_manifest(plain_film):
+    plain_film.run()
+    (plain_film.workspace / "job.json").unlink()
+    assert not plain_film.run(keep_workspace=False).frames
+    assert len([*plain_film.workspace.glob("frames/*.png")]) == 6
 
 
 def test_kept_workspace_keeps_its_cuts_under_another_detector(plain_film, monkeypatch):

@@ -138,6 +138,7 @@ def stop_keeping(directory):
     """Turns a kept workspace into that of a job which was killed just before its end."""
     workspace = Workspace(directory)
     workspace.write_layout(workspace.read_layout().model_copy(update={"is_kept": False}))
+    workspace.edit_file.unlink()
 
 
 @pytest.mark.usefixtures("kept_job")

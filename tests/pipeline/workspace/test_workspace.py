@@ -86,7 +86,7 @@ def test_frames_left_by_interrupted_deletion_are_discarded(
     with open_store(directory) as store:
         store.save_frame(0, random_image(0))
         with monkeypatch.context() as patch:
-            patch.setattr("vidstyle.pipeline.workspace.directory.delete_own_paths", lambda *_: None)
+            patch.setattr(f"{Workspace.__module__}.delete_unretained", lambda *_: None)
             store.workspace.remove()
     with open_store(directory) as store:
         assert not store.finished_frames()

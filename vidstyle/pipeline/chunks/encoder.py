@@ -171,7 +171,7 @@ class ChunkEncoder:
             except UnreadableFrameError:
                 file = self.frames.frame_file(index)
                 logger.warning("%s is damaged; the frame has to be recomputed", file)
-                file.unlink(missing_ok=True)
+                self.frames.delete_damaged_frame(index)
 
     def _collect(self, max_pending: int) -> None:
         """Waits until at most `max_pending` tasks remain, and raises the error of a failed task."""

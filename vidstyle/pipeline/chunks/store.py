@@ -255,13 +255,11 @@ class ChunkStore:
         spent = {index for index in store.saved_frames() if store.chunk_of(index) in encoded}
         for shot_start in {store.shot_of(index).first for index in spent}:
             needed.update(store.load_split(shot_start))
-        for index in spent - needed:
-            store.delete_frame(index)
+        store.delete_frames(spent - needed)
         checkpoints = store.find_checkpoints(range(self._info.frames))
         needed = set()
         # An open chunk needs its own checkpoints, and the last checkpoint before its start.
         for chunk in open_chunks:
             first, stop = (bisect_left(checkpoints, index) for index in (chunk.start, chunk.stop))
             needed.update(checkpoints[max(first - 1, 0) : stop])
-        for index in set(checkpoints) - needed:
-            store.delete_checkpoint(index)
+        store.delete_checkpoints(set(checkpoints) - needed)

@@ -18,7 +18,7 @@ from vidstyle.pipeline.plan.approval import Edit
 from vidstyle.pipeline.plan.fingerprint import list_frame_inputs, list_look_changes, stays_as_filmed
 from vidstyle.pipeline.plan.recognition import Indices, list_spans
 from vidstyle.pipeline.workspace.frame_store import FrameStore
-from vidstyle.pipeline.workspace.layout import StoredShot, make_key
+from vidstyle.pipeline.workspace.layout import Layout, StoredShot, make_key
 from vidstyle.pipeline.workspace.proofs import read_proof
 from vidstyle.progress import Progress
 from vidstyle.shots.scan import ShotScan
@@ -33,7 +33,7 @@ class ConformedShot(NamedTuple):
     now: range | None
     """The shot's frames in the new edit, or None if the shot is gone or joined."""
     status: str
-    """Is "kept", "kept, but …" with the number of frames to stylize, or why all will be stylized.
+    """Is "kept", "kept, but …" with the frames to stylize, or why all will be stylized.
     An old shot is "gone", or "joined" if it is part of another. A note on a dissolve may follow.
     """
 
@@ -42,16 +42,18 @@ class FrameReuse:
     """Gives the approved frames of an old edit the keys of a new one.
 
     Args:
-        before: the store of the old edit.
+        layout: the layout of the next job.
         owners: the old shot that each new frame shows.
     """
 
     def __init__(
-        self, job: PreparedJob, before: FrameStore, old: Edit, new: Edit, owners: Indices
+        self, job: PreparedJob, layout: Layout, old: Edit, new: Edit, owners: Indices
     ) -> None:
         self._job, self._old, self._new, self._owners = job, old, new, owners
-        self._before, self._after = before, FrameStore(before.directory, new.layout)
-        self._saved = before.saved_frames()
+        layout.retained = old.layout.list_keys()
+        self._before = FrameStore(job.workspace_directory, old.layout)
+        self._after = FrameStore(job.workspace_directory, layout)
+        self._saved = self._before.saved_frames()
         self._has_same_masks = new.masks_key == old.masks_key != ""
         self._cursor = FrameCursor(job.open_sources()[0].frames_ahead)
 
@@ -91,9 +93,13 @@ class FrameReuse:
     ) -> tuple[Indices, str]:
         """Saves a shot's reusable frames. Returns their old indices, and the shot's status."""
         look, none = looks[shot.look], np.full(shot.count, -1)
-        twin = next((x for x in self._before.layout.shots if x.key == shot.key), None)
-        if twin and self._saved.issuperset(twin.frames):  # after a lossless export
-            return np.array(twin.frames), "kept"
+        # After a lossless export, the shot's files are the approved ones.
+        if twin := next((x for x in self._before.layout.shots if x.key == shot.key), None):
+            is_lost = ~np.isin(shot.frames, [*self._after.finished_frames()])
+            if is_lost.all():
+                return none, "its frames were deleted"
+            lost = self._name_frames(shot, is_lost, "was deleted", "were deleted")
+            return np.where(is_lost, -1, twin.frames), f"kept, but {lost}" if lost else "kept"
 
         def list_changes(other: StoredShot) -> set[str]:
             return list_look_changes(shot, other, look, self._has_same_masks)
@@ -108,7 +114,8 @@ class FrameReuse:
         for owner in {*owners.tolist()} - {-1}:
             if list_changes(self._before.layout.shots[owner]):
                 origins[owners == owner] = -1
-        origins[~np.isin(origins, [*self._saved])] = -1
+        is_lost = (origins >= 0) & ~np.isin(origins, [*self._saved])
+        origins[is_lost] = -1
         if stays_as_filmed(shot.fingerprint):
             self._save(shot, none, np.full(shot.count, True))
             return origins, "kept"
@@ -117,17 +124,25 @@ class FrameReuse:
         if self._has_all_frames(shot, origins):
             return origins, "kept"
         is_copied = scan.opacity == 0  # a job would not stylize these frames
-        count = np.sum((origins < 0) & ~is_copied)
-        if count and count == np.sum(~is_copied):
-            return none, "all frames are new, changed or retimed"
-        text = f"{count} frames are new or changed" if count > 1 else "1 frame is new or changed"
+        is_missing = (origins < 0) & ~is_copied
+        lost = self._name_frames(shot, is_missing & is_lost, "was deleted", "were deleted")
+        text = self._name_frames(shot, is_missing & ~is_lost, "is new", "are new")
+        text = ", and ".join(filter(None, [text, lost]))
+        if text and np.all(is_missing | is_copied):
+            return none, text if lost else "all frames are new, changed or retimed"
         inputs = list_frame_inputs(shot, look, self._has_same_masks)
         if inputs and origins.tolist() != [*ancestor.frames]:
             return none, f"changed: the frames under {', '.join(inputs)}"
-        if count and look.settings.video_mode.is_published and look.settings.temporal_weight:
+        if text and look.settings.video_mode.is_published and look.settings.temporal_weight:
             return none, f"{text}, and the published method needs the whole shot"
         self._save(shot, origins, is_copied)
-        return origins, f"kept, but {text}" if count else "kept"
+        return origins, f"kept, but {text}" if text else "kept"
+
+    def _name_frames(self, shot: StoredShot, mask: BoolMask, singular: str, plural: str) -> str:
+        """Returns a clause on some frames of a shot, such as "0f to 7f are new", or else ""."""
+        spans = (_locate(self._new, shot.frames[x.start : x.stop]) for x in list_spans(mask))
+        names = ", ".join(f"{x[0]}f to {x[-1]}f" if len(x) > 1 else f"{x[0]}f" for x in spans)
+        return names and f"{names} {plural if mask.sum() > 1 else singular}"
 
     def _verify(self, shot: StoredShot, origins: Indices, progress: Progress) -> BoolMask:
         """Returns which frames of a shot equal the proofs of the old frames `origins`."""

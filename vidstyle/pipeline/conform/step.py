@@ -4,7 +4,8 @@ Reuse by likeness cannot be the default, since a faint correction changes a fram
 encoding it again does.
 """
 
-from collections.abc import Sequence
+from bisect import bisect_right
+from collections.abc import Iterator, Sequence
 from contextlib import closing
 from functools import partial
 from typing import Any, NamedTuple
@@ -32,9 +33,12 @@ from vidstyle.pipeline.plan.planning import lay_out
 from vidstyle.pipeline.run import to_progress
 from vidstyle.pipeline.workspace.directory import Workspace
 from vidstyle.pipeline.workspace.frame_store import FrameStore
+from vidstyle.pipeline.workspace.layout import Layout
 from vidstyle.pipeline.workspace.proofs import read_proof
 from vidstyle.progress import Progress
+from vidstyle.shots.likeness import make_thumbnail
 from vidstyle.shots.scan import ShotScan
+from vidstyle.types import BoolMask, ImageUint8
 
 
 class ConformedEdit(NamedTuple):
@@ -86,14 +90,13 @@ def conform(
                 f"run the last command, for {old.name}, once more. That stylizes nothing"
             )
 
-        def describe(other: Job) -> tuple[list[ShotScan], Edit]:
+        def describe(other: Job) -> tuple[list[ShotScan], Layout, Edit]:
             check_inputs(other)
-            scans, _, edit = lay_out(prepare_job(other), workspace, events)
-            return scans, edit
+            return lay_out(prepare_job(other), workspace, events)
 
         # 1. Find the shots, without the positions, which still refer to the old edit.
         plain = job.override(shots=(), cuts=("none",) * ("none" in job.settings.cuts))
-        _, new = describe(plain)
+        *_, new = describe(plain)
         if new.has_same_input(old):
             raise UsageError(
                 f"--conform: the last job was for {job.source}; pass the new edit, "
@@ -102,12 +105,15 @@ def conform(
         check_positions(job.settings, old)
         is_same = partial(_is_unchanged, prepare_job(plain).open_sources()[0], before)
         shots = [shot.frames for shot in new.layout.shots]
-        owners = old.create_recognizer().find_shots(new.cells, shots, is_same)
+        recognizer = old.create_recognizer()
+        owners = recognizer.find_shots(new.cells, shots, is_same)
+        for index, cells in _read_skipped_frames(plain, new, owners < 0):
+            owners[index] = max(owners[index], recognizer.find_shot(cells))
 
         # 2. Move the cuts, which decide the shots, and then the entries of those shots.
         cuts = [*plain.settings.cuts, *move_cuts(job.settings, old, new, owners)]
         if len(cuts) > len(plain.settings.cuts):
-            _, new = describe(plain.override(cuts=Settings.load(cuts=cuts).cuts))
+            *_, new = describe(plain.override(cuts=Settings.load(cuts=cuts).cuts))
         moves = Moves(move_entries(job.settings, old, new, owners), [*map(str, cuts)])
         files = [*map(preset_file, presets)]
         presets = [
@@ -120,12 +126,29 @@ def conform(
 
         # 3. Save the unchanged frames of each shot whose look is the same in the next job.
         job = Job.create(source, style, output, Settings.load(presets, **keywords))
-        scans, new = describe(job)
+        scans, layout, new = describe(job)
         warn_about_unmoved(job.settings, new, job.source.name)
-        rows = FrameReuse(prepare_job(job), before, old, new, owners).run(scans, events)
+        rows = FrameReuse(prepare_job(job), layout, old, new, owners).run(scans, events)
         if old.conformed_key != new.input_key:
             approve_edit(workspace, old._replace(conformed_key=new.input_key))
         return ConformedEdit(rows, presets, keywords)
+
+
+def _read_skipped_frames(
+    job: Job, edit: Edit, is_unknown: BoolMask
+) -> Iterator[tuple[int, ImageUint8]]:
+    """Yields the index of an unknown frame with the cells of each frame that `fps` skips after it.
+
+    After a trim, the old edit has selected the skipped frames. In fast motion, only those match.
+    """
+    if not (job.settings.fps and is_unknown.any()):
+        return
+    source, _ = prepare_job(job.override(fps=None)).open_sources()
+    last_frames, selected = {shot.frames[-1] for shot in edit.layout.shots}, {*edit.numbers}
+    for number, frame in zip(source.numbers, source.frames(), strict=True):
+        index = bisect_right(edit.numbers, number) - 1
+        if is_unknown[index] and index not in last_frames and number not in selected:
+            yield index, make_thumbnail(frame.rgb).cells
 
 
 def _is_unchanged(source: Source, before: FrameStore, index: int, origin: int) -> bool:

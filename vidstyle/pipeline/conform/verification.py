@@ -14,7 +14,7 @@ import numpy as np
 from vidstyle.concurrency import parallel_map
 from vidstyle.ops.filters import gaussian_blur
 from vidstyle.ops.resize import resize, size_of
-from vidstyle.pipeline.workspace.proofs import shrink_to_proof
+from vidstyle.pipeline.workspace.proofs import make_proof
 from vidstyle.types import BoolMask, FloatArray, ImageUint8
 
 _FINE_SIGMA_PX, _TEXTURE_SIGMA_PX = 0.8, 3
@@ -70,7 +70,8 @@ def find_unchanged_frames(pairs: Iterable[tuple[ImageUint8 | None, ImageUint8]])
 
 def _measure_change(proof: ImageUint8 | None, image: ImageUint8) -> _Change | None:
     """Returns the scores of a frame, or None if the frame has no proof of its size."""
-    if proof is None or (image := shrink_to_proof(image)).shape != proof.shape:
+    # A JPEG errs alike in every frame of a title, so the image must get the same errors.
+    if proof is None or (image := make_proof(image)).shape != proof.shape:
         return None
     old, new = _to_ycbcr(proof), _to_ycbcr(image)
     texture = np.minimum(_measure_texture(old[..., 0]), _measure_texture(new[..., 0]))

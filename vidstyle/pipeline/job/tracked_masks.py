@@ -16,9 +16,9 @@ from vidstyle.media.images.sequences import format_frames
 from vidstyle.media.user_inputs.masks import MaskSequence
 from vidstyle.pipeline.job.preparation import PreparedJob
 from vidstyle.pipeline.workspace.frame_store import FrameStore
-from vidstyle.pipeline.workspace.layout import StoredShot
+from vidstyle.pipeline.workspace.layout import Layout, StoredShot
 from vidstyle.pipeline.workspace.mask_directory import MAX_MASK_SIDE_PX, MaskDirectory
-from vidstyle.pipeline.workspace.own_files import delete_own_paths
+from vidstyle.pipeline.workspace.retention import delete_unretained, find_key
 from vidstyle.progress import Progress, timed
 from vidstyle.tracking.detect import detect
 from vidstyle.tracking.named import select_nothing, track_shot
@@ -64,11 +64,8 @@ def track_masks(job: PreparedJob, store: FrameStore, progress: Progress) -> None
         except MediaError, NothingSelectedError:
             # The next run must neither mix two versions of a file, nor accept the empty masks.
             keys = {masks.path.name for masks in missing.values()}
-            root = store.directory / "masks"
-            delete_own_paths(
-                store.directory,
-                lambda path: path.is_relative_to(root) and str(path.relative_to(root))[:16] in keys,  # noqa: B023
-            )
+            paths = store.workspace.list_parts("masks")
+            delete_unretained([path for path in paths if find_key(path) in keys], Layout())
             raise
 
 

@@ -64,7 +64,8 @@ from vidstyle.pipeline.workspace.disk import (
 )
 from vidstyle.pipeline.workspace.frame_store import FrameStore
 from vidstyle.pipeline.workspace.layout import FRAMES_NAME, Layout, StoredShot, make_key
-from vidstyle.pipeline.workspace.own_files import delete_own_paths, list_own_paths
+from vidstyle.pipeline.workspace.own_files import list_own_paths
+from vidstyle.pipeline.workspace.retention import delete_unretained
 from vidstyle.pipeline.workspace.stored_cuts import add_cuts
 from vidstyle.progress import Progress
 from vidstyle.shots.cuts import split_shots
@@ -131,7 +132,7 @@ class _Backlog(BaseModel):
     def write(self, workspace: Workspace) -> None:
         if self.keys or self.spared:
             return write_text(workspace.directory / _BACKLOG, self.model_dump_json())
-        _delete_parts(workspace, _BACKLOG, _FORMAT_2_SCANS)
+        delete_unretained(workspace.list_parts(_BACKLOG, _FORMAT_2_SCANS), Layout())
 
 
 def migrate(job: PreparedJob, workspace: Workspace, progress: Progress) -> None:
@@ -157,12 +158,6 @@ def clean_up(workspace: Workspace, layout: Layout) -> bool:
         with translate_disk_errors(workspace.directory):
             backlog.write(workspace)
     return workspace.clean_up(layout, backlog.spared)
-
-
-def _delete_parts(workspace: Workspace, *names: str) -> None:
-    """Deletes some files and directories at the top of a workspace."""
-    root = workspace.directory
-    delete_own_paths(root, lambda path: path.relative_to(root).parts[0] in names)
 
 
 def _convert_manifest(workspace: Workspace) -> None:
@@ -338,10 +333,11 @@ def _convert_format_1(
     records = read_records(workspace.chunk_directory, _CHUNK_NAME)
     saved = next((record.settings for record in records.values()), {})
     saved = saved | read_manifest(directory / _FORMAT_1_MANIFEST)
-    layout = None
+    layout = old_job = None
     with suppress(*_MANIFEST_ERRORS):
         old_job = _rebuild_job(job, saved, directory)
-        if old_job:
+    if old_job:
+        with suppress(UsageError):  # the old settings do not fit this input
             _convert_scans(old_job, workspace, "scans/")
             _, layout, _ = lay_out(old_job, workspace, progress)
     if layout is None or old_job is None:
@@ -362,7 +358,7 @@ def _convert_format_1(
     backlog.spared = workspace.list_work() - (earlier.list_names() - layout.list_names())
     backlog.write(workspace)
     delete_file(directory / _FORMAT_1_MANIFEST)
-    _delete_parts(workspace, "paintings")
+    delete_unretained(workspace.list_parts("paintings"), Layout())
 
 
 def _rebuild_job(job: PreparedJob, saved: dict[str, Any], directory: Path) -> PreparedJob | None:

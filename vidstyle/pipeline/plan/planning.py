@@ -53,29 +53,29 @@ def plan_job(job: PreparedJob, workspace: Workspace, keep_frames: bool, progress
     earlier = workspace.read_layout()
     scans, layout, edit = lay_out(job, workspace, progress)
     approved = read_approved_edit(workspace)
-    layout.is_kept = keep_frames = keep_frames or earlier.is_kept
+    layout.is_kept = keep_frames = keep_frames or earlier.is_kept or approved is not None
     if (job.settings.start or job.settings.end) and workspace.list_work():
         has_other_frames = layout.list_frame_digests() != earlier.list_frame_digests()
         is_revision = layout.scan_keys[0] in earlier.scan_keys  # of the same input and range
         is_revision |= edit.has_same_input(approved)  # after an upgrade too
         layout.is_trial = earlier.is_trial or has_other_frames or (keep_frames and not is_revision)
-    directory, is_single = workspace.chunk_directory, output_kind(job.output) == "image"
-    layout.chunks = divide_into_chunks(layout, directory, is_single)
     store = FrameStore(workspace.directory, layout)
 
-    # A job with a mistyped flag must not use up the frames with which the right job would resume.
     saved_names = list_names(workspace.directory / "frames")
     layout.command = make_key([dict(job.settings), layout.encoding, keep_frames])
-    if saved_names and layout.command != earlier.command and not keep_frames:
-        checkpoints = store.find_checkpoints(range(layout.shots[-1].frames.stop))
-        layout.protected = store.saved_frames().union(checkpoints)
-        layout.command = earlier.command
+    if keep_frames:
+        previous = approved.layout if approved else earlier
+        layout.retained = layout.list_keys() | previous.list_keys()
+        if not earlier.is_kept:
+            _warn_about_deleted_frames(store)
+    elif saved_names and layout.command != earlier.command:
+        # A mistyped flag must not use up the frames with which the right job would resume.
+        names = *saved_names, *list_names(workspace.directory / "checkpoints")
+        layout.retained, layout.command = {Path(name).stem for name in names}, earlier.command
     begun = {name[:16] for name in saved_names} | workspace.list_replaced()
     layout.versions = {key: value for key, value in earlier.versions.items() if key in begun}
     layout.versions = {shot.key: __version__ for shot in layout.shots} | layout.versions
     _copy_repeated_shots(store)
-    is_resumed = earlier.is_new_version and earlier.list_keys() == layout.list_keys()
-    layout.is_new_version = is_resumed or len(store.finished_frames()) < len(edit.numbers)
     workspace.write_layout(layout)
 
     chunks = ChunkStore(job, store)
@@ -106,9 +106,9 @@ def start_afresh(job: PreparedJob, progress: Progress) -> None:
 def lay_out(
     job: PreparedJob, workspace: Workspace, progress: Progress
 ) -> tuple[list[ShotScan], Layout, Edit]:
-    """Returns the scans of a job's shots, the job's layout without chunks, and its record.
+    """Returns the scans of a job's shots, the job's layout, and its record.
 
-    The job's shots that a later version has replaced are brought back.
+    The job's shots that a later job has replaced are brought back.
     """
     source, output_source = job.open_sources()
     fingerprinter = Fingerprinter(job, source)  # a download may fail, so it is first
@@ -120,9 +120,22 @@ def lay_out(
         encoding=describe_encoding(job, output_source),
     )
     job.stamps.check_all()
+    is_single = output_kind(job.output) == "image"
+    layout.chunks = divide_into_chunks(layout, workspace.chunk_directory, is_single)
     workspace.restore(layout.list_keys())
     shots = [shot for shot, _ in scanned]
     return [shot.scan for shot in shots], layout, describe_edit(job, source, shots, layout)
+
+
+def _warn_about_deleted_frames(store: FrameStore) -> None:
+    """Warns if a job that keeps its frames resumes one that has deleted some."""
+    if count := len(store.finished_frames() - store.saved_frames()):
+        logger.warning(
+            "--keep-workspace: the interrupted job has encoded and deleted %d frame%s, which a "
+            "later revision may stylize again; to keep all frames, stop, and add --fresh",
+            count,
+            "s" * int(count > 1),
+        )
 
 
 def _suggest_conform(store: FrameStore, edit: Edit, approved: Edit | None) -> None:
@@ -176,7 +189,7 @@ def _summarize(store: FrameStore, earlier: Layout) -> str:
     text = f"Reusing {count - len(others)} of {count} shot{'s' * (count > 1)}"
     text += f" ({len(finished)} of {total} frames)"
     if any(store.load_gaps(shot.first) for shot in others):
-        return f"Reusing {len(finished)} of {total} frames; the rest is new or changed."
+        return f"Reusing {len(finished)} of {total} frames; stylizing the rest."
     restarted = (shot for shot in others if shot.first not in finished)
     changes = {name for shot in restarted for name in _list_changes(shot, layout, earlier)}
     if changes:

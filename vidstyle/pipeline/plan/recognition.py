@@ -92,6 +92,11 @@ class Recognizer:
                 is_taken[used.get(owner, [])] = True
         return owners
 
+    def find_shot(self, cells: ImageUint8) -> int:
+        """Returns the old shot that a single frame shows, or -1, given the frame's cells, (C,)."""
+        owner = int(self._measure_shots(cells[None]).argmin())
+        return -1 if owner == len(self._shots) or find_blank_frames(cells[None])[0] else owner
+
     def find_frames(self, cells: ImageUint8, owners: Indices) -> Indices:
         """Returns the old frame that each frame of one new shot may be, given `find_shots`.
 

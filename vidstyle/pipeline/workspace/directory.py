@@ -14,12 +14,12 @@
       chunks/0000250-0000499-ID.mp4     a chunk: frames that are composited and encoded
       chunks/0000250-0000499-ID.json    the chunk's record; see `vidstyle.pipeline.chunks.store`
       masks/KEY/                        the tracked masks of a shot
-      replaced/frames/, …               the files of the shots that the last version has replaced
+      replaced/frames/, …               the files of the shots that the last job does not show
 
 A key is a digest of all that decides a file's content, and a shot's frames count from its start. A
 job therefore finds what it can reuse by name, wherever the shot lies, and overwrites nothing that
 another job could reuse. Only a job that has succeeded, and is no trial, deletes the files of
-other keys. A kept workspace sets them aside instead, until the next version.
+other keys. A kept workspace sets some of them aside instead; see `retention`.
 
 The process that runs the job locks the directory. Workers do not: two workers that stylize the
 same segment write identical files.
@@ -35,7 +35,7 @@ import os
 import platform
 import re
 import shutil
-from collections.abc import Callable, Collection
+from collections.abc import Collection
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Self
@@ -54,23 +54,25 @@ from vidstyle.pipeline.workspace.disk import (
     write_text,
 )
 from vidstyle.pipeline.workspace.layout import DETECTOR_NAME, Layout
-from vidstyle.pipeline.workspace.own_files import delete_own_paths, list_own_paths
+from vidstyle.pipeline.workspace.own_files import list_own_paths
+from vidstyle.pipeline.workspace.retention import (
+    NAME_START,
+    REPLACED,
+    SHOT_DIRECTORIES,
+    choose_replaced,
+    delete_unretained,
+    find_key,
+)
 
 FORMAT = 3
 """Version of the files' names and contents, which is independent of vidstyle's version.
 `pipeline.plan.migration` converts earlier formats."""
 VERSION_KEY = "version of vidstyle"
 """Name under which `job.json` holds the version of vidstyle that has written the file."""
-_REPLACED = "replaced"
-"""Name of the directory with the files of replaced shots."""
-_SHOT_DIRECTORIES = "frames", "proofs", "checkpoints", "splits", "gaps", "masks"
-"""The subdirectories whose files are set aside with their shot."""
 _LONGEST_PATH = "chunks/.000000/.0000000-0000000-00000000-000.part.jpeg"
 """The longest path that a job writes, relative to the workspace."""
-_WORK_DIRECTORIES = "frames", "chunks", "masks"
+_WORK_DIRECTORIES = "frames", "chunks", "masks", f"{REPLACED}/frames"
 """The subdirectories whose files take long to compute."""
-_NAME_START = re.compile(r"\d{7}-\d{7}-[0-9a-f]{8}|[0-9a-f]{16}")
-"""Matches the chunk name or the key with which the name of a file starts."""
 _OWNER_PATTERN = rb"[0-9]+ on .*"
 """Regular expression for the content of the file `owner`: a process and its host."""
 _UNCLAIMED_PATTERN = r"(\._)?(lock|\.owner\.part|\.DS_Store)"
@@ -171,7 +173,8 @@ class Workspace:
                 "upgrade to that version, or use --fresh to delete the frames"
             )
         if not saved:
-            delete_own_paths(self.directory, self._is_content)  # of an interrupted deletion
+            if not self.edit_file.exists():  # or else these are no remains of a deletion
+                delete_unretained(self._list_contents(), Layout())
             self.write_layout(Layout())
 
     def read_layout(self) -> Layout:
@@ -209,7 +212,7 @@ class Workspace:
     def list_work(self) -> set[str]:
         """Returns the keys and the chunk names of all frames, chunks and masks."""
         names = (name for part in _WORK_DIRECTORIES for name in list_names(self.directory / part))
-        return {match[0] for match in map(_NAME_START.match, names) if match}
+        return {match[0] for match in map(NAME_START.match, names) if match}
 
     def clean_up(self, layout: Layout, spared: Collection[str] = ()) -> bool:
         """Deletes what the locked workspace no longer needs once the job of a layout has succeeded.
@@ -227,56 +230,42 @@ class Workspace:
             self.remove()
             return False
 
-        def is_outdated(path: Path) -> bool:
-            part, key = self._identify(path)
-            return part in (*_SHOT_DIRECTORIES, "scans", "chunks") and key not in names
-
         self.check_ownership()  # hours may have passed since the last check
-        if layout.is_kept:
-            with translate_disk_errors(self.directory):
-                self._set_aside(layout, is_outdated)
-        delete_own_paths(self.directory, is_outdated, delete_spent_file)
+        replaced = self.directory / REPLACED
+        with translate_disk_errors(self.directory):
+            files = [*filter(Path.is_file, self.list_parts(*SHOT_DIRECTORIES, REPLACED))]
+            others = choose_replaced(files, layout, self.list_replaced()) if layout.is_kept else ()
+            paths = self.list_parts(*SHOT_DIRECTORIES, REPLACED, "scans", "chunks")
+            delete_unretained(paths, Layout(retained={*names, *others}), delete_spent_file)
+            for file in files:
+                if find_key(file) not in names and replaced not in file.parents:
+                    with suppress(PermissionError):  # another program has the file open
+                        move_file(file, replaced / file.relative_to(self.directory))
         return True
 
-    def _set_aside(self, layout: Layout, is_outdated: Callable[[Path], bool]) -> None:
-        """Moves the files of outdated shots aside. A new version first frees the earlier ones."""
-        replaced = self.directory / _REPLACED
-        if layout.is_new_version:
-            delete_own_paths(
-                self.directory, lambda x: x.is_relative_to(replaced), delete_spent_file
-            )
-            self.write_layout(layout.model_copy(update={"is_new_version": False}))
-        for path in filter(is_outdated, list_own_paths(self.directory)):
-            part, key = self._identify(path)
-            if key and part in _SHOT_DIRECTORIES:
-                with suppress(PermissionError):  # another program has the file open
-                    move_file(path, replaced / path.relative_to(self.directory))
+    def list_parts(self, *names: str) -> list[Path]:
+        """Returns the paths that jobs have written at or below these top-level names."""
+        paths = list_own_paths(self.directory)
+        return [path for path in paths if path.relative_to(self.directory).parts[0] in names]
 
     def list_replaced(self) -> set[str]:
-        """Returns the keys of the shots and tracked masks that the last version has replaced."""
-        directories = (self.directory / _REPLACED / part for part in _SHOT_DIRECTORIES)
+        """Returns the keys of the shots and tracked masks that are set aside."""
+        directories = (self.directory / REPLACED / part for part in SHOT_DIRECTORIES)
         return {name[:16] for directory in directories for name in list_names(directory)}
 
     def restore(self, keys: set[str]) -> None:
         """Brings back the replaced files with these keys."""
-        replaced = self.directory / _REPLACED
         if keys.isdisjoint(self.list_replaced()):
             return
         with translate_disk_errors(self.directory):
-            for path in filter(lambda x: replaced in x.parents, list_own_paths(self.directory)):
-                target = self.directory / path.relative_to(replaced)
-                if self._identify(target)[1] in keys:
-                    move_file(path, target)
+            for path in self.list_parts(REPLACED):
+                if find_key(path) in keys:
+                    move_file(path, self.directory / path.relative_to(self.directory / REPLACED))
 
-    def _identify(self, path: Path) -> tuple[str, str]:
-        """Returns the first part of a path in the workspace, and its key or chunk name, if any."""
-        parts = path.relative_to(self.directory).parts
-        start = _NAME_START.match(parts[:2][-1])
-        return parts[0], start[0] if start else ""
-
-    def _is_content(self, path: Path) -> bool:
-        """Returns whether a path is neither the lock nor the file that names its owner."""
-        return path not in (self._lock_file, self._owner_file)
+    def _list_contents(self) -> list[Path]:
+        """Returns all paths that jobs have written, but for the lock and the file `owner`."""
+        paths = list_own_paths(self.directory)
+        return [path for path in paths if path not in (self._lock_file, self._owner_file)]
 
     def clear(self) -> None:
         """Deletes the workspace of an earlier run. Raises WorkspaceError if it is locked."""
@@ -289,10 +278,11 @@ class Workspace:
     def remove(self) -> None:
         """Deletes the locked workspace, except for files that a user has put there."""
         self.check_ownership()  # hours may have passed since the last check
-        # The manifest goes first, so that the remains of an interrupted deletion are not reused.
+        # The records go first, so that the remains of an interrupted deletion are not reused.
+        delete_spent_file(self.edit_file)
         delete_spent_file(self.manifest_file)
         # The file `owner` goes last, so that such remains are still recognised as a workspace.
-        delete_own_paths(self.directory, self._is_content, delete_spent_file)
+        delete_unretained(self._list_contents(), Layout(), delete_spent_file)
         remaining = {path.name.removeprefix("._") for path in self.directory.glob("*")}
         self._lock.release()  # Windows cannot delete a locked file
         if remaining <= {"lock", "owner"}:

@@ -8,7 +8,7 @@ if its bytes were read and are wrong. A failed read stops the job.
 import json
 import re
 from bisect import bisect_right
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from io import BytesIO
 from itertools import groupby
@@ -21,7 +21,7 @@ from PIL.PngImagePlugin import PngImageFile
 
 from vidstyle.errors import MediaError, WorkspaceError
 from vidstyle.media.images.files import write_with_opencv
-from vidstyle.paths import atomic_write, delete_file, delete_spent_file, identify_file
+from vidstyle.paths import atomic_write, delete_spent_file, identify_file
 from vidstyle.pipeline.workspace.directory import Workspace
 from vidstyle.pipeline.workspace.disk import (
     list_names,
@@ -33,6 +33,7 @@ from vidstyle.pipeline.workspace.disk import (
 )
 from vidstyle.pipeline.workspace.layout import Layout, StoredShot
 from vidstyle.pipeline.workspace.proofs import write_proof
+from vidstyle.pipeline.workspace.retention import delete_unretained
 from vidstyle.types import Frame, ImageArray
 
 _NAME = re.compile(r"([0-9a-f]{16})-([0-9]{7})\.(png|jpg|npz)")
@@ -131,18 +132,21 @@ class FrameStore:
         pixels = np.frombuffer(data, np.uint8)
         return np.asarray(cv2.imdecode(pixels, cv2.IMREAD_COLOR_RGB | cv2.IMREAD_ANYDEPTH))
 
-    def delete_frame(self, index: int) -> None:
-        """Deletes a frame that this job no longer needs, unless the frame is another job's."""
-        if index not in self.layout.protected:
-            delete_spent_file(self.frame_file(index))
+    def delete_frames(self, indices: Iterable[int]) -> None:
+        """Deletes the frames that this job no longer needs, unless they are retained."""
+        delete_unretained(map(self.frame_file, indices), self.layout, delete_spent_file)
+
+    def delete_damaged_frame(self, index: int) -> None:
+        """Deletes a frame that cannot be read, and so is not worth retaining."""
+        delete_unretained([self.frame_file(index)], Layout())
 
     def delete_shot(self, shot: StoredShot) -> None:
-        """Deletes a shot's frames and checkpoints, and its split."""
+        """Deletes a shot's frames and checkpoints, and its split, unless they are retained."""
         frames = self.saved_frames().intersection(shot.frames)
         checkpoints = map(self.checkpoint_file, self.find_checkpoints(shot.frames))
+        files = *map(self.frame_file, frames), *checkpoints, self._split_file(shot.first)
         with translate_disk_errors(self.directory):
-            for file in *map(self.frame_file, frames), *checkpoints, self._split_file(shot.first):
-                delete_file(file)
+            delete_unretained(files, self.layout)
 
     # Proofs -----------------------------------------------------------------------------------
 
@@ -196,15 +200,13 @@ class FrameStore:
         keeps its last checkpoint, from which a damaged frame of the next chunk is recomputed.
         """
         write_arrays(self.checkpoint_file(index), arrays)
-        for earlier in self.find_checkpoints(segment[: segment.index(index)]):
-            if earlier in self.chunk_of(index):
-                self.delete_checkpoint(earlier)
+        earlier = self.find_checkpoints(segment[: segment.index(index)])
+        self.delete_checkpoints(filter(self.chunk_of(index).__contains__, earlier))
 
-    def delete_checkpoint(self, index: int) -> None:
-        """Deletes a checkpoint that this job no longer needs, unless it is another job's."""
-        if index not in self.layout.protected:
-            with translate_disk_errors(self.directory):
-                delete_spent_file(self.checkpoint_file(index))
+    def delete_checkpoints(self, indices: Iterable[int]) -> None:
+        """Deletes the checkpoints that this job no longer needs, unless they are another job's."""
+        with translate_disk_errors(self.directory):
+            delete_unretained(map(self.checkpoint_file, indices), self.layout, delete_spent_file)
 
     # Segments ---------------------------------------------------------------------------------
 

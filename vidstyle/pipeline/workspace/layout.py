@@ -66,16 +66,14 @@ class Layout(BaseModel):
     """The settings of encoding that all chunks share, by name."""
     command: str = ""
     """Digest of the command that has saved the frames. Only it may delete them after encoding."""
-    protected: set[int] = set()
-    """Indices of the frames and checkpoints that another job has saved, and may still need."""
+    retained: set[str] = set()
+    """The keys, and the stems of single files, that must not be deleted; see `retention`."""
     versions: dict[str, str] = {}
     """Key of a shot, also of an earlier job → the version of vidstyle that has begun the shot."""
     is_kept: bool = False
     """Whether any job has had `--keep-workspace`, so that all frames stay."""
     is_trial: bool = False
     """Whether the job covers a range, in a workspace that is kept or holds other frames."""
-    is_new_version: bool = False
-    """Whether the job stylizes any frame. Its success then frees the shots that were replaced."""
 
     def list_frame_digests(self) -> list[str | None]:
         """Returns the digest of the input frames of each shot."""

@@ -2,11 +2,10 @@
 
 import json
 import re
-from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
-from vidstyle.paths import delete_file, walk_tree
+from vidstyle.paths import walk_tree
 
 _OWN_PATH = re.compile(
     r"""job(-[12])?\.json|(edit|cuts)\.npz|owner|lock|scans(-2)?|paintings|chunks|replaced
@@ -41,19 +40,3 @@ def list_own_paths(workspace: Path) -> list[Path]:
     return sorted(
         filter(is_own, paths), key=lambda path: (-len(path.parts), path.suffix == ".json")
     )
-
-
-def delete_own_paths(
-    workspace: Path, is_chosen: Callable[[Path], bool], delete: Callable[[Path], None] = delete_file
-) -> None:
-    """Deletes the chosen results of `list_own_paths`. A directory stays if it is not empty then.
-
-    Args:
-        delete: deletes one file. By default, a file that cannot be deleted raises OSError.
-    """
-    for path in filter(is_chosen, list_own_paths(workspace)):
-        if path.is_dir():
-            with suppress(OSError):
-                path.rmdir()
-        else:
-            delete(path)

@@ -23,15 +23,21 @@ _JPEG_QUALITY = 90
 """JPEG quality of a proof. An ordinary video export has larger errors."""
 
 
-def shrink_to_proof(image: ImageUint8) -> ImageUint8:
-    """Returns an input frame at the size of its proof."""
-    return shrink(image, _MAX_SIDE_PX, "area", min_side=1)
+def make_proof(image: ImageUint8) -> ImageUint8:
+    """Returns the pixels that `read_proof` would return for an input frame, (H, W, 3)."""
+    return np.asarray(JpegImageFile(BytesIO(_encode(image))))
 
 
 def write_proof(file: Path, image: ImageUint8) -> None:
     """Writes the proof of an input frame, (H, W, 3)."""
     with translate_disk_errors(file), atomic_write(file) as temporary:
-        Image.fromarray(shrink_to_proof(image)).save(temporary, quality=_JPEG_QUALITY)
+        temporary.write_bytes(_encode(image))
+
+
+def _encode(image: ImageUint8) -> bytes:
+    small = shrink(image, _MAX_SIDE_PX, "area", min_side=1)
+    Image.fromarray(small).save(file := BytesIO(), "JPEG", quality=_JPEG_QUALITY)
+    return file.getvalue()
 
 
 def read_proof(file: Path) -> ImageUint8 | None:
