@@ -148,6 +148,13 @@ def test_command_is_not_interrupted_between_taking_a_lock_and_guarding_it(number
     assert not finisher.is_alive()
 
 
+def test_interrupt_within_a_finalizer_is_not_lost():
+    with interrupt_on_signals(""), pytest.raises(KeyboardInterrupt):  # noqa: PT012
+        weakref.finalize(threading.Event(), signal.raise_signal, signal.SIGTERM)
+        for _ in range(1000):
+            time.sleep(0.01)
+
+
 def test_command_ends_although_its_job_ignores_the_interrupt():
     script = """if True:
         import signal, time

@@ -3,6 +3,7 @@
 import _thread
 import os
 import signal
+import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -42,6 +43,17 @@ def interrupt_on_signals(message: str) -> Iterator[list[int]]:
                 os.write(2, line.encode())  # `sys.stderr` is not reentrant
             os._exit(128 + number)
 
+    def retry() -> None:
+        """Runs the handler again in a moment."""
+        nonlocal is_raised
+        is_raised = False
+        _thread.start_new_thread(_thread.interrupt_main, (signal.Signals(received[0]),))
+
+    def report_unraisable(event: sys.UnraisableHookArgs) -> None:
+        if not (received and event.exc_type is KeyboardInterrupt):
+            return previous_hook(event)
+        retry()  # Python drops an exception in a finalizer
+
     def interrupt(number: int, frame: FrameType | None) -> None:
         nonlocal is_raised
         if is_raised:
@@ -51,9 +63,7 @@ def interrupt_on_signals(message: str) -> Iterator[list[int]]:
             received.append(number)
             _thread.start_new_thread(end_process, (number, _MAX_CLEANUP_SECONDS))
         if frame and _handles_locks(frame):
-            # Tries again in a moment.
-            _thread.start_new_thread(_thread.interrupt_main, (signal.Signals(number),))
-            return
+            return retry()
         is_raised = True
         raise KeyboardInterrupt
 
@@ -61,10 +71,11 @@ def interrupt_on_signals(message: str) -> Iterator[list[int]]:
     if signal.getsignal(signal.SIGINT) != signal.SIG_IGN:  # as in a script's background job
         numbers.append(signal.SIGINT)
     previous = {number: signal.signal(number, interrupt) for number in numbers}
+    previous_hook, sys.unraisablehook = sys.unraisablehook, report_unraisable
     try:
         yield received
     finally:
-        has_ended = True
+        has_ended, sys.unraisablehook = True, previous_hook
         for number, handler in previous.items():
             signal.signal(number, handler)
 
