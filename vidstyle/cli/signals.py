@@ -7,7 +7,7 @@ import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from threading import Condition
+from threading import Condition, Thread, main_thread
 from types import FrameType
 
 _MAX_CLEANUP_SECONDS = 20
@@ -47,7 +47,7 @@ def interrupt_on_signals(message: str) -> Iterator[list[int]]:
         """Runs the handler again in a moment."""
         nonlocal is_raised
         is_raised = False
-        _thread.start_new_thread(_thread.interrupt_main, (signal.Signals(received[0]),))
+        _thread.start_new_thread(_signal_main_thread, (received[0],))
 
     def report_unraisable(event: sys.UnraisableHookArgs) -> None:
         if not (received and event.exc_type is KeyboardInterrupt):
@@ -80,9 +80,16 @@ def interrupt_on_signals(message: str) -> Iterator[list[int]]:
             signal.signal(number, handler)
 
 
+def _signal_main_thread(number: int) -> None:
+    if sys.platform == "win32":
+        signal.raise_signal(number)
+    else:  # only a signal to the thread itself ends a blocking call
+        signal.pthread_kill(main_thread().ident or 0, number)
+
+
 def _handles_locks(frame: FrameType) -> bool:
     """Returns whether a frame may be taking or releasing a lock. A waiting thread holds none."""
-    is_waiting = frame.f_code is Condition.wait.__code__
+    is_waiting = frame.f_code in (Condition.wait.__code__, Thread.join.__code__)
     return not is_waiting and frame.f_globals.get("__name__", "").startswith(_LOCKING_MODULES)
 
 

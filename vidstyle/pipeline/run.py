@@ -67,7 +67,7 @@ def stylize(
         fresh: delete the workspace of an earlier run, once this job has been accepted.
         keep_workspace: keep all stylized frames, also when the job has finished. A later job with
             the same output then stylizes only the shots that have changed, and keeps them too.
-            The shots that it replaces stay until the next job that stylizes.
+            The shots that it replaces stay until the next job that replaces a shot.
         progress: True for a progress bar, or a `Progress` that receives the job's events.
         workers: the number of shots, or segments of long shots, to stylize in parallel: in
             processes of this machine, or on the Ray cluster that `RAY_ADDRESS` names.

@@ -295,3 +295,33 @@ def test_look_follows_a_fast_shot_of_which_the_frame_rate_now_selects_other_fram
     run(stylize, make_clip(Path("edit1.mp4"), slow + fast, rate=24), **keywords)
     result = run(conform, make_clip(Path("edit2.mp4"), slow[1:] + fast, rate=24), **keywords)
     assert result.keywords["shots"] == [{"at": "12f", "strength": 0.5}]
+
+
+@pytest.mark.parametrize("is_taken_back", [False, True])
+def test_first_frames_outlast_a_job_that_forgot_the_step(is_taken_back):
+    run(stylize, export("edit1.mp4", "a06"))
+    approved = read_stack(Path("out.mkv"))
+    run(stylize, export("edit2.mp4", "a15"))
+    name, frames = "edit1.mp4", approved
+    if is_taken_back:
+        run(stylize, name)
+        name, frames = "edit2.mp4", approved[1:5]
+    result = run(conform, name)
+    assert result.shots[0].status.startswith("kept")
+    assert not run_next(name, result)
+    np.testing.assert_array_equal(read_stack(Path("out.mkv")), frames)
+
+
+def test_conformed_shots_outlast_a_new_encoding_of_the_old_edit():
+    run(stylize, "edit1.mp4")
+    result = run(conform, export("edit2.mp4", "c06 b06 a06"))
+    run(stylize, "edit1.mp4", strength=0.5)
+    assert not run_next("edit2.mp4", result)
+
+
+def test_replaced_shots_stay_although_the_step_has_brought_them_back():
+    run(stylize, "edit1.mp4")
+    run(stylize, export("edit2.mp4", "b06"))
+    assert all(shot.status.startswith("kept") for shot in run(conform, "edit1.mp4").shots)
+    run(stylize, "edit2.mp4", strength=0.5)
+    assert not run(stylize, "edit1.mp4")

@@ -24,6 +24,9 @@ from vidstyle.progress import Progress
 from vidstyle.shots.scan import ShotScan
 from vidstyle.types import BoolMask, ImageUint8
 
+_KEPT_EARLIER = "kept from an earlier job"
+"""The status of a shot whose frames are all saved, but not by the approved job."""
+
 
 class ConformedShot(NamedTuple):
     """A shot of the new edit, or one that it no longer has. Frames count from the input's start."""
@@ -50,8 +53,8 @@ class FrameReuse:
         self, job: PreparedJob, layout: Layout, old: Edit, new: Edit, owners: Indices
     ) -> None:
         self._job, self._old, self._new, self._owners = job, old, new, owners
-        layout.retained = old.layout.list_keys()
         self._before = FrameStore(job.workspace_directory, old.layout)
+        layout = layout.model_copy(update={"retained": old.layout.list_keys()})
         self._after = FrameStore(job.workspace_directory, layout)
         self._saved = self._before.saved_frames()
         self._has_same_masks = new.masks_key == old.masks_key != ""
@@ -73,6 +76,8 @@ class FrameReuse:
                 if ancestor:
                     origins, status = self._judge(shot, scan, ancestor, origins, looks, progress)
                     used[shot.frames] = origins
+                if not status.startswith("kept") and self._is_saved(shot):
+                    status = _KEPT_EARLIER
                 if shot.first and self._switches_in_dissolve(shot, used):
                     status += "; the look switches at once within a dissolve"
                 was = self._locate_old(ancestor, used[shot.frames]) if ancestor else None
@@ -123,6 +128,9 @@ class FrameReuse:
         origins[~self._verify(shot, origins, progress)] = -1
         if self._has_all_frames(shot, origins):
             return origins, "kept"
+        approved_time = _read_time(self._before, ancestor)
+        if self._is_saved(shot) and _read_time(self._after, shot) < approved_time:
+            return none, _KEPT_EARLIER  # the user returns to an edit that was approved before
         is_copied = scan.opacity == 0  # a job would not stylize these frames
         is_missing = (origins < 0) & ~is_copied
         lost = self._name_frames(shot, is_missing & is_lost, "was deleted", "were deleted")
@@ -157,11 +165,13 @@ class FrameReuse:
 
     def _has_all_frames(self, shot: StoredShot, origins: Indices) -> bool:
         """Returns whether all of a shot is saved, and each reusable frame is the approved one."""
-        files = [*map(self._after.frame_file, shot.frames)]
-        pairs = zip(files, origins.tolist(), strict=True)
-        return all(map(Path.exists, files)) and all(
+        pairs = zip(map(self._after.frame_file, shot.frames), origins.tolist(), strict=True)
+        return self._is_saved(shot) and all(
             filecmp.cmp(file, self._before.frame_file(x)) for file, x in pairs if x >= 0
         )
+
+    def _is_saved(self, shot: StoredShot) -> bool:
+        return all(self._after.frame_file(index).exists() for index in shot.frames)
 
     def _save(self, shot: StoredShot, origins: Indices, is_copied: BoolMask) -> None:
         """Saves the old frames `origins` as a shot's own, and records the rest as its gaps.
@@ -186,7 +196,7 @@ class FrameReuse:
                 after.save_frame(index, frame.image)
 
     def _discard(self, shot: StoredShot) -> None:
-        """Deletes all that a job has saved or encoded for a shot of the new edit."""
+        """Deletes the chunks and the unapproved frames of a shot of the new edit."""
         discard_chunks(self._after.workspace.chunk_directory, {shot.key})
         self._after.delete_shot(shot)
 
@@ -201,6 +211,12 @@ class FrameReuse:
         """Returns the numbers of an old shot's frames that are used, or else of all its frames."""
         own = used[np.isin(used, shot.frames)]
         return _locate(self._old, range(own.min(), own.max() + 1) if len(own) else shot.frames)
+
+
+def _read_time(store: FrameStore, shot: StoredShot) -> float:
+    """Returns when the oldest saved frame of a shot was stylized, in seconds."""
+    files = filter(Path.exists, map(store.frame_file, shot.frames))
+    return min(file.stat().st_mtime for file in files)
 
 
 def _locate(edit: Edit, frames: range) -> range:

@@ -66,7 +66,8 @@ def plan_job(job: PreparedJob, workspace: Workspace, keep_frames: bool, progress
     if keep_frames:
         previous = approved.layout if approved else earlier
         layout.retained = layout.list_keys() | previous.list_keys()
-        if not earlier.is_kept:
+        layout.replaced = earlier.replaced or workspace.list_replaced()
+        if not (earlier.is_kept or approved):
             _warn_about_deleted_frames(store)
     elif saved_names and layout.command != earlier.command:
         # A mistyped flag must not use up the frames with which the right job would resume.

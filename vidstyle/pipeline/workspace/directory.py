@@ -59,7 +59,7 @@ from vidstyle.pipeline.workspace.retention import (
     NAME_START,
     REPLACED,
     SHOT_DIRECTORIES,
-    choose_replaced,
+    choose_spare_shots,
     delete_unretained,
     find_key,
 )
@@ -231,16 +231,21 @@ class Workspace:
             return False
 
         self.check_ownership()  # hours may have passed since the last check
-        replaced = self.directory / REPLACED
+        aside, own = self.directory / REPLACED, layout.list_keys()
         with translate_disk_errors(self.directory):
             files = [*filter(Path.is_file, self.list_parts(*SHOT_DIRECTORIES, REPLACED))]
-            others = choose_replaced(files, layout, self.list_replaced()) if layout.is_kept else ()
+            retained = names.copy()
+            if layout.is_kept:
+                replaced = (layout.retained - own) or (layout.replaced - own)
+                self.write_layout(layout.model_copy(update={"replaced": replaced}))
+                images = (file for file in files if file.suffix == ".png")
+                retained |= replaced | choose_spare_shots(images, own, replaced)
             paths = self.list_parts(*SHOT_DIRECTORIES, REPLACED, "scans", "chunks")
-            delete_unretained(paths, Layout(retained={*names, *others}), delete_spent_file)
+            delete_unretained(paths, Layout(retained=retained), delete_spent_file)
             for file in files:
-                if find_key(file) not in names and replaced not in file.parents:
+                if find_key(file) not in names and aside not in file.parents:
                     with suppress(PermissionError):  # another program has the file open
-                        move_file(file, replaced / file.relative_to(self.directory))
+                        move_file(file, aside / file.relative_to(self.directory))
         return True
 
     def list_parts(self, *names: str) -> list[Path]:

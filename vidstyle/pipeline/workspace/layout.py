@@ -68,6 +68,8 @@ class Layout(BaseModel):
     """Digest of the command that has saved the frames. Only it may delete them after encoding."""
     retained: set[str] = set()
     """The keys, and the stems of single files, that must not be deleted; see `retention`."""
+    replaced: set[str] = set()
+    """The keys of the shots that a successful job has last replaced, wherever their files lie."""
     versions: dict[str, str] = {}
     """Key of a shot, also of an earlier job → the version of vidstyle that has begun the shot."""
     is_kept: bool = False

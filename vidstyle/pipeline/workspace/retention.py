@@ -7,6 +7,7 @@ import re
 from collections import Counter
 from collections.abc import Callable, Iterable
 from contextlib import suppress
+from itertools import accumulate
 from pathlib import Path
 
 from vidstyle.paths import delete_file
@@ -42,27 +43,24 @@ def delete_unretained(
             delete(path)
 
 
-def choose_replaced(files: Iterable[Path], layout: Layout, replaced: set[str]) -> set[str]:
-    """Returns the keys of the other shots that a kept workspace retains after a successful job.
+def choose_spare_shots(images: Iterable[Path], own: set[str], replaced: set[str]) -> set[str]:
+    """Returns the keys of further shots that a kept workspace retains after a successful job.
 
-    Those are the shots that the job replaces, or else the shots that are `replaced` already. The
-    newest of all other shots join them, while together they take no more space than the job's.
+    The newest are chosen. With the replaced shots, they take no more space than the job's own.
 
     Args:
-        files: all files of the workspace's shots.
+        images: all frames and tracked masks in the workspace.
+        own, replaced: the keys of the job's shots, and `Layout.replaced`.
     """
     sizes, times = Counter[str](), dict[str, float]()
-    for file in files:
+    for file in images:
         key, status = find_key(file), file.stat()
         sizes[key] += status.st_size
         times[key] = max(times.get(key, 0), status.st_mtime)
-    own_keys = layout.list_keys()
-    chosen = layout.retained - own_keys or replaced - own_keys
-    free_bytes = sum(sizes[key] for key in own_keys) - sum(sizes[key] for key in chosen)
-    for key in sorted(times.keys() - own_keys - chosen, key=times.__getitem__, reverse=True):
-        if (free_bytes := free_bytes - sizes[key]) >= 0:
-            chosen.add(key)
-    return chosen
+    free_bytes = sum(sizes[key] for key in own) - sum(sizes[key] for key in replaced)
+    newest = sorted(times.keys() - own - replaced, key=times.__getitem__, reverse=True)
+    totals = accumulate(sizes[key] for key in newest)
+    return {key for key, total in zip(newest, totals, strict=True) if total <= free_bytes}
 
 
 def find_key(path: Path) -> str:
