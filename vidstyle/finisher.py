@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 import torch
 
-from vidstyle.color.linear import transfer_luminance
+from vidstyle.color.preservation import transfer_luminance
 from vidstyle.concurrency import parallel_map
 from vidstyle.config.settings import Settings
 from vidstyle.media.decoding.source import RenderFormat

@@ -159,7 +159,7 @@ def later_inputs() -> list[Any]:
             INPUT_LABELS["--motifs"],
             optional=True,
             default=False,
-            tooltip="Reproduce the style's own tiles, facets or dots instead of brush strokes. "
+            tooltip="Take more steps, which complete the style's tiles, facets or dots. "
             "Slower, and clearest at a style weight of 5.",
         ),
         io.Float.Input(

@@ -12,8 +12,6 @@ type AffineColorMap = tuple[torch.Tensor, torch.Tensor]
 type ColorStatistics = tuple[torch.Tensor, torch.Tensor]
 """The mean, (3, 1), and the covariance, (3, 3), of colours, as float64 on the CPU."""
 
-_BT601_LUMA_WEIGHTS = (0.299, 0.587, 0.114)
-"""Weights of red, green and blue in the luma of ITU-R BT.601."""
 _MAX_COLOR_GAIN = 6.0
 """Largest eigenvalue of a colour map's matrix. A higher limit amplifies the noise of nearly grey
 images."""
@@ -79,18 +77,6 @@ class Gamut(Movable):
         for axis in range(2 if keep_main_axis else 3):
             coordinates[axis].clamp_(*self._limits[axis])
         return (self._axes @ coordinates).view_as(image).clamp_(0, 1)
-
-
-def transfer_luminance(stylized: torch.Tensor, content: torch.Tensor) -> torch.Tensor:
-    """Combines the luma of `stylized` with the chroma of `content`, both (1, 3, H, W) in [0, 1].
-
-    The colours of `stylized` are first matched to `content`, so that both images are equally bright
-    (Gatys et al. 2016, "Preserving Color in Neural Artistic Style Transfer").
-    """
-    matched = match_colors(stylized, content)
-    weights = torch.tensor(_BT601_LUMA_WEIGHTS).to(content).view(1, 3, 1, 1)
-    luma_difference = ((matched - content) * weights).sum(dim=1, keepdim=True)
-    return (content + luma_difference).clamp(0, 1)
 
 
 def measure_colors(image: torch.Tensor) -> ColorStatistics:

@@ -15,7 +15,7 @@ type Need = Literal[
     "style schedule",
     "colour transfer",
     "saliency",
-    "patch replacement",
+    "image pyramid",
     "published method",
     "temporal loss",
 ]

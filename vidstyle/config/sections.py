@@ -59,7 +59,7 @@ class StyleSettings(Section):
     style_layers: Layers = setting(
         ("relu1_1", "relu2_1", "relu3_1", "relu4_1", "relu5_1"),
         "VGG layers of the style loss: shallow layers capture colour and fine texture, deep layers "
-        "capture large structures",
+        "capture large structures. Of the default layers, relu5_1 acts only on the smallest scale",
         is_stable=False,
     )
     style_scale: float = setting(
@@ -67,10 +67,9 @@ class StyleSettings(Section):
     )
     motifs: bool = setting(
         False,
-        "reproduce the style's own shapes, such as tiles, facets or dots, instead of brush strokes "
-        "along the input's contours; clearest with the style weight of --preset motifs. Slower, "
-        "since keyframes always get many steps on the full network",
-        needs=("patch replacement",),
+        "take many more steps, which complete the style's shapes, such as tiles, facets or dots; "
+        "clearest with the style weight of --preset motifs. About three times as slow",
+        needs=("image pyramid",),
     )
     style_blend: tuple[Weight, ...] | None = setting(
         None, "weights for blending several styles, one per STYLE (default: equal)"
@@ -154,7 +153,7 @@ class MethodSettings(Section):
     )
     outlines: bool = setting(
         True,
-        "outline objects in the style's darkest colour, except on skin and in shots with paintings",
+        "outline objects in the style's ink, except on skin and in shots with paintings",
         is_stable=False,
     )
     coarse_to_fine: bool = setting(
@@ -314,16 +313,16 @@ class OptimizeSettings(Section):
     )
     iterations: int = setting(
         10,
-        "optimiser steps per scale for an image or a shot's first frame: 6 is a draft, and 24 is "
-        "finer and slower",
+        "optimiser steps for an image or a shot's first frame: the scales that draw the style's "
+        "shapes get up to twice as many, and the largest fewer. 6 is a draft, and 24 is finer",
         ge=1,
         le=MAX_STEPS,
         is_stable=False,
     )
     keyframe_iterations: int = setting(
         3,
-        "optimiser steps per scale on the new regions of a video's later keyframes, which more "
-        "steps change only slightly. With --keyframe-interval 1, the steps of every later frame",
+        "optimiser steps on the new regions of a video's later keyframes, which each scale "
+        "multiplies by up to 3.5. With --keyframe-interval 1, the steps of every later frame",
         ge=1,
         le=MAX_STEPS,
         is_stable=False,
@@ -359,9 +358,9 @@ class OptimizeSettings(Section):
     network_width: Literal["full", "auto", "pruned"] = setting(
         "auto",
         "VGG channels to use: full, pruned (a quarter of the channels: several times faster, with "
-        "weaker strokes), or auto (half of the channels from the working size up, and a quarter "
-        "there in later keyframes, and in previews). The steps of --frame-iterations always use a "
-        "quarter",
+        "strokes instead of the style's shapes), or auto (half of the channels above the smallest "
+        "scale, and a quarter for the fine strokes of later keyframes). The steps of "
+        "--frame-iterations always use a quarter",
         is_stable=False,
     )
     bfloat16: bool = setting(

@@ -127,7 +127,7 @@ class FrameStylizer(LevelRunner):
     def _find_large_strokes(self, level: PyramidLevel, inputs: StylizationInputs) -> Tensor:
         """Returns large strokes for new pixels, as a residual, (1, 3, h, w).
 
-        Flat surfaces are rebuilt from style patches at the working resolution, since fine strokes
+        Flat surfaces are rebuilt from style patches at the size of `level`, since fine strokes
         alone would leave a hatched photograph. Skin stays unchanged, and fine detail is spared, so
         that coloured lettering keeps its contrast.
         """
@@ -135,9 +135,9 @@ class FrameStylizer(LevelRunner):
         is_plain = (1 - skin) * measure_flatness(inputs.content, _SPARED_DETAIL_PX)
         protection = torch.lerp(skin, 1 - is_plain, self.settings.balance.objects)
         saliency = inputs.saliency._replace(protection=protection)
-        inputs = inputs._replace(saliency=saliency).resize(size_of(inputs.content))
+        inputs = inputs._replace(saliency=saliency).resize(level.size)
         start = inputs.restarted.clamp(0, 1)
         # Skin would discard its patches, so the search for them is saved.
-        searched = inputs.start.reinitialize * (skin < _MAX_SEARCHED_SKIN)
+        searched = inputs.start.reinitialize * (inputs.saliency.spared < _MAX_SEARCHED_SKIN)
         inputs = inputs._replace(start=inputs.start._replace(reinitialize=searched))
         return self.replace_patches(level, start, inputs) - start

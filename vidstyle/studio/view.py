@@ -219,7 +219,7 @@ def _render_sidebar(studio: Studio, declare: Declare, ui: _Widgets) -> None:
         hint = "From the input to an abstract painting."
         ui.slider("style-weight", "Style weight", hint, minimum=low, maximum=high, step=0.1)
         ui.slider("style-scale", "Style scale", minimum=0.25, maximum=4, step=0.05)
-        hint = "The style's own tiles, facets or dots. Clearest at a style weight of 5."
+        hint = "Completes tiles, facets or dots. Slower, and clearest at a style weight of 5."
         ui.control(gr.Checkbox, "motifs", "Motifs", info=hint)
         for name, label, effect in _AMOUNT_SLIDERS:
             ui.slider(name, label, effect, maximum=1, step=0.05)

@@ -81,7 +81,7 @@ class _Shape(NamedTuple):
 @replayable
 def match_patches(
     image: Tensor,
-    angles: Tensor | None,
+    angles: Tensor,
     mask: Tensor,
     bonus_damping: Tensor,
     style: ScaledStyle,
@@ -94,8 +94,7 @@ def match_patches(
 
     Args:
         image: the image to rebuild, (1, 3, H, W) in [0, 1].
-        angles: the `contour_angles` that the strokes should follow, (1, 1, H, W) in radians. With
-            None, the patches stay upright.
+        angles: the `contour_angles` that the strokes should follow, (1, 1, H, W) in radians.
         mask: sampling weights for the image's patch distribution, (1, 1, h, w) of any size. Where
             the mask is 0, patches are not replaced.
         bonus_damping: the fraction that is taken off the bonus for rare style patches, which have
@@ -104,16 +103,15 @@ def match_patches(
         patch_size: the side of a patch at a style scale of 1, an even number of pixels.
     """
     shape = _Shape(max(2 * round(style.scale * patch_size / 2), _MIN_PATCH_PX), patch_size)
-    sizes, rotates = (size_of(style.image), size_of(image)), angles is not None
+    sizes = size_of(style.image), size_of(image)
     uniform, passes = _draw_numbers(seed, search, shape.side, *sizes, image.device)
-    sources, candidates = _draw_candidates(style, style_weights, uniform, shape, rotates)
+    sources, candidates = _draw_candidates(style, style_weights, uniform, shape)
     axes: Tensor | None
     if is_cheap_to_read(image):
         axes = find_principal_axes(candidates[:_SAMPLE_COUNT], _PCA_COMPONENTS)
-    elif (axes := style.axes.get((shape, search, rotates))) is None:  # the whole style's axes
-        _, keys = _draw_candidates(style, torch.ones_like(style_weights), uniform, shape, rotates)
-        axes = style.axes[shape, search, rotates] = find_principal_axes(keys, _PCA_COMPONENTS)
-    angles = torch.zeros_like(image[:, :1]) if angles is None else angles
+    elif (axes := style.axes.get((shape, search))) is None:  # the whole style's axes
+        _, keys = _draw_candidates(style, torch.ones_like(style_weights), uniform, shape)
+        axes = style.axes[shape, search] = find_principal_axes(keys, _PCA_COMPONENTS)
     targets = candidates @ axes
 
     side, last_overlap = shape.side, search.overlaps[-1]
@@ -158,12 +156,9 @@ def _draw_numbers(
 
 
 def _draw_candidates(
-    style: ScaledStyle, weights: Tensor, uniform: Tensor, shape: _Shape, rotates: bool
+    style: ScaledStyle, weights: Tensor, uniform: Tensor, shape: _Shape
 ) -> tuple[Poses, Tensor]:
     """Returns the poses and the keys of random patches of a style."""
     poses = Poses.draw(style.angles, weights, uniform)
-    if rotates:
-        poses.angles[::2] += math.pi  # an orientation has no sign
-    else:
-        poses.angles.zero_()
+    poses.angles[::2] += math.pi  # an orientation has no sign
     return poses, shape.cut_keys(poses, style.get_texture(shape.key_scale))

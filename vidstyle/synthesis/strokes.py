@@ -65,19 +65,16 @@ class StrokeSampler:
     Args:
         style: the style image, (1, 3, h, w) in [0, 1], already scaled for images of `size`.
         size: the size of the images that get the strokes, (height, width).
-        rotates: whether to prefer patches with a clear direction, and rotate them along contours.
     """
 
-    def __init__(self, style: Tensor, size: Size, seed: int = 0, rotates: bool = True) -> None:
-        self._rotates = rotates
+    def __init__(self, style: Tensor, size: Size, seed: int = 0) -> None:
         self._size = size
         self._cell_px = max(round(math.sqrt(math.prod(size)) / _CELLS_PER_SIDE), _MIN_CELL_PX)
         generator = torch.Generator().manual_seed(seed)
         coherence = orientation_field(style).square().sum(dim=1, keepdim=True).sqrt()
-        exponent = _COHERENCE_EXPONENT if rotates else 0
-        weights = coherence**exponent + 1e-6  # the style may be a flat colour
+        weights = coherence**_COHERENCE_EXPONENT + 1e-6  # the style may be a flat colour
         uniform = move(draw_uniform(_CANDIDATES, size_of(style), generator), style.device)
-        self._sources = Poses.draw(self._find_angles(style), weights, uniform)
+        self._sources = Poses.draw(contour_angles(style), weights, uniform)
         self._detail = double_size(style - blur(style, _DETAIL_CELLS * self._cell_px))
         self._keys = self._cut_keys(style, self._sources)
         jitter = torch.rand(_JITTER_PERIOD_CELLS, len(self._keys), generator=generator)
@@ -96,7 +93,7 @@ class StrokeSampler:
         """
         size = self._size
         small = resize(content, fit_size(size, _ORIENTATION_SIDE_PX), "bilinear")
-        angles = resample(self._find_angles(small), size, "nearest")
+        angles = resample(contour_angles(small), size, "nearest")
         grid = PatchGrid(angles, mask, self._cell_px)
         distances = torch.cdist(self._cut_keys(image, grid.poses), self._keys)
         distances += self._jitter[grid.indices % _JITTER_PERIOD_CELLS]
@@ -107,10 +104,6 @@ class StrokeSampler:
         strokes = grid.paste(poses.cut(self._detail, side), ramp)
         detail_px = _DETAIL_CELLS * self._cell_px * content.shape[2] / size[0]
         return strokes * resize(mask * measure_flatness(content, detail_px), size, "bilinear")
-
-    def _find_angles(self, image: Tensor) -> Tensor:
-        """Returns the rotation of a patch at each pixel of an image, (1, 1, H, W) in radians."""
-        return contour_angles(image) if self._rotates else torch.zeros_like(image[:, :1])
 
     def _cut_keys(self, image: Tensor, poses: Poses) -> Tensor:
         """Returns the key of each patch, (N, D): a rotated thumbnail of the patch's centre."""

@@ -88,6 +88,14 @@ def list_frame_inputs(shot: StoredShot, look: Look, has_same_masks: bool) -> lis
     return [flag for flag, is_used in uses.items() if is_used]
 
 
+def _describe_finishing(settings: Settings) -> dict[str, str]:
+    """Returns `StoredShot.finishing`."""
+    values = list_recorded(settings, "finishing")
+    if settings.preserve_color:  # stored chunks without this mark have one brightness for all
+        values["--preserve-color"] += " by region"
+    return values
+
+
 def _keeps_border(paintings: Paintings, path: Path) -> bool:
     """Returns whether a style has a plain border, which stays since the style is a painting."""
     style = read_style(path)
@@ -163,7 +171,7 @@ class Fingerprinter:
                     fingerprint=fingerprint,
                     key=make_key([key, repetitions[key]]) if repetitions[key] else key,
                     mask_keys=mask_keys[number],
-                    finishing=list_recorded(settings, "finishing"),
+                    finishing=_describe_finishing(settings),
                     breaks=(frames.start + 1 + np.flatnonzero(np.diff(np.sign(paint)))).tolist(),
                 )
             )

@@ -489,6 +489,7 @@ def _convert_chunk(
     layout = store.layout
     output_format = job.output.name if is_sequence(job.output) else job.output.suffix.lower()
     fits = record.settings.get("the output format") == output_format
+    fits = fits and not job.settings.preserve_color  # which gives other pixels today
     if not (fits and chunk.start < chunk.stop <= layout.shots[-1].frames.stop):
         return
     if all(store.frame_file(index).exists() for index in chunk):

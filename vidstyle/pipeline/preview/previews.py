@@ -44,8 +44,8 @@ _MAX_TILE_SIDE_PX = 320
 """Longest side, in pixels, at which a previewed frame is stylized and shown without `--size`."""
 _MIN_LIGHT_FRACTION = 0.8
 """Least light of the frame that stands for a shot, as a fraction of the shot's fullest light."""
-MAX_PREVIEW_STEPS = 6
-"""Upper limit on `iterations` in a preview that uses the quarter network."""
+_MAX_ITERATIONS, _MAX_WORKING_SIZE_PX = 4, 320
+"""Upper limits on `iterations` and `working_size` in a preview. With less, no shapes form."""
 
 
 def preview(
@@ -205,12 +205,14 @@ def _open_preview(job: Job) -> JobInputs:
 
 
 def preview_settings(settings: Settings) -> Settings:
-    """Returns faster settings for a preview: the quarter network, and few optimiser steps.
+    """Returns faster settings for a preview: the job's method, with fewer and smaller steps.
 
-    The settings are returned unchanged if such a preview would not predict the full result: when
-    the network width is set explicitly, or the method uses no colour transfer.
+    The settings are returned unchanged if fewer steps would not predict the full result: when the
+    network width is set explicitly, or the method uses no colour transfer.
     """
     if settings.network_width != "auto" or not settings.color_transfer:
         return settings
-    steps = min(settings.iterations, MAX_PREVIEW_STEPS)
-    return settings.override(network_width="pruned", iterations=steps)
+    return settings.override(
+        iterations=min(settings.iterations, _MAX_ITERATIONS),
+        working_size=min(settings.working_size, _MAX_WORKING_SIZE_PX),
+    )
