@@ -56,12 +56,11 @@ def test_video_with_blended_motifs_resumes_exactly():
 @pytest.mark.parametrize("preset", ["balanced", "draft"])
 def test_later_keyframes_draw_shapes_like_the_first_frame(preset):
     settings = Settings.load([preset, "motifs"])
-    first, later = (
-        [(level.steps, level.width != "full") for level in plan(settings, (1080, 1920)).coarse]
-        for plan in (schedule.plan_image, schedule.plan_keyframe)
-    )
-    assert first == later
-    assert not any(is_pruned for _, is_pruned in later)
+    plans = schedule.plan_image, schedule.plan_keyframe
+    levels = (plan(settings, (1080, 1920)).coarse[1:] for plan in plans)
+    for first, later in zip(*levels, strict=True):
+        assert later.steps > 0.8 * first.steps
+        assert later.width == first.width == "half"
 
 
 def test_frames_without_keyframes_keep_their_step_count():

@@ -22,8 +22,8 @@ from vidstyle.ops.pixels import to_pixels, to_unit_range
 from vidstyle.ops.resize import blur, fit_size, resample, resize, size_of
 from vidstyle.types import People
 
-_MIN_SALIENCY = 0.2
-"""Lowest saliency, which featureless regions such as a sky get."""
+_MIN_SALIENCY = 0.5
+"""Lowest saliency, which featureless regions such as a sky get. With less, they get smudges."""
 _MAX_SALIENCY = 10.0
 """Highest saliency of any position, and the saliency of faces."""
 _MAX_OBJECT_SALIENCY = 3.0
@@ -60,7 +60,7 @@ class Saliency(NamedTuple):
     """
 
     content_weight: Tensor
-    """Weight of the content loss: from 0.2 on a sky to 10 on a face, times `content_weight`."""
+    """Weight of the content loss: from 0.5 on a sky to 10 on a face, times `content_weight`."""
     protection: Tensor
     """Protection from large strokes and patches. With the default content weight, the protection is
     near 1 on faces, up to a quarter on salient objects, and near 0 elsewhere."""
@@ -127,7 +127,7 @@ class SaliencyEstimator:
         return Saliency(abstraction * weight, protection, spared, people)
 
     def _find_objects(self, frame: Tensor) -> Tensor:
-        """Returns the saliency of objects, (1, 1, n, m) in [0.2, 10], from VGG's last layer."""
+        """Returns the saliency of objects, (1, 1, n, m) in [0.5, 10], from VGG's last layer."""
         reference = self._reference_activations
         # A first frame is usually the reference frame, whose activations are needed anyway.
         shrunk = resample(to_pixels(frame, torch.uint8), size_of(self._reference_frame))
@@ -163,7 +163,7 @@ def _find_large_faces(faces: Tensor) -> Tensor:
 
 
 def saliency(activations: Tensor, energy: Tensor) -> Tensor:
-    """Returns the saliency of each position, (1, 1, H, W) in [0.2, 10].
+    """Returns the saliency of each position, (1, 1, H, W) in [0.5, 10].
 
     Saliency grows with the mean square of a deep layer's activations, (1, C, H, W), at a position,
     relative to `energy`: that mean over a whole image.

@@ -135,6 +135,18 @@ def test_interrupted_job_outlasts_a_new_encoding_while_there_is_room(plain_film)
     assert {*film.run(seed=1).frames} <= {3, 4, 5}
 
 
+def test_chunks_with_the_colours_of_1_10_are_encoded_again(plain_film, monkeypatch):
+    def list_chunks():
+        plain_film.run(preserve_color=1)
+        return {*plain_film.workspace.glob("chunks/*")}
+
+    with monkeypatch.context() as patch:
+        name = "vidstyle.pipeline.plan.fingerprint._describe_finishing"
+        patch.setattr(name, lambda _: {"--preserve-color": "1.0"})
+        old = list_chunks()
+    assert old.isdisjoint(list_chunks())
+
+
 def test_kept_workspace_outlasts_its_manifest(plain_film):
     plain_film.run()
     (plain_film.workspace / "job.json").unlink()
