@@ -39,8 +39,9 @@ from vidstyle.ops.resize import resize
 ROOT = Path(__file__).parent.parent
 SAMPLES = ROOT / "sample_media"
 GOLDEN_DIRECTORY = ROOT / "tests" / "golden"
-SMALL = {"size": 96}
-LARGE = {"size": 256, "iterations": 6, "patches": False}
+SMALL = {"size": 96, "iterations": 6, "keyframe_iterations": 2}
+"""Settings with few steps, each of which amplifies the rounding errors of the steps before."""
+LARGE = {"size": 256, "iterations": 3, "keyframe_iterations": 1, "patches": False}
 """Settings that reach the half and the quarter network, as a video of the usual size does. With
 patches, rounding alone would change so large a result by up to 8 grey levels."""
 GOLDEN_CASES = {
@@ -59,7 +60,7 @@ MAX_GPU_PATCH_DIFFERENCE = 13.0
 gives up to 9.7. That hides a faulty optimiser, which the case without patches shows."""
 MAX_DETAIL_CHANGE = 0.025
 """Largest relative change of the amount of fine detail, which hardly depends on the choice of
-patches. Another seed changes it by up to 1.5 %, and leaving out the patches by 4 to 27 %."""
+patches. Another seed changes it by up to 1.5 %, and leaving out the patches mostly by more."""
 DETAIL_SIGMA_PX = 1.5
 """Standard deviation of the blur that removes what counts as fine detail."""
 MAX_REAL_JOB_DIFFERENCE = 9.0

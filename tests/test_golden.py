@@ -1,4 +1,4 @@
-"""Compares the results of the default settings and weights to the images in `golden/`.
+"""Compares the results of the default method, with few steps, to the images in `golden/`.
 
 To regenerate them after an intended change: `UPDATE_GOLDEN=1 python -m pytest tests/test_golden.py`
 """
@@ -73,9 +73,7 @@ def test_gpu_check_fails_without_the_optimizer(monkeypatch):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    "name", [name for name, case in report.GOLDEN_CASES.items() if case[-1] is report.SMALL]
-)
+@pytest.mark.parametrize("name", ["face_linocut", "video_starry-night", "video_linocut"])
 def test_gpu_check_fails_without_the_patches(name, monkeypatch):
     monkeypatch.setitem(report.SMALL, "patches", False)
     result = report.stylize_golden_case(name, "cpu")

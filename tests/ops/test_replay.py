@@ -201,3 +201,26 @@ def test_full_card_costs_the_graphs_but_not_the_job(monkeypatch):
     monkeypatch.setattr(propagation, "copy_paint", Mock(side_effect=torch.OutOfMemoryError))
     with pytest.raises(torch.OutOfMemoryError):
         stack_images(engine.stylize_shot(panning(4)))
+
+
+def test_amd_card_gets_no_graphs(monkeypatch):
+    monkeypatch.setattr(torch.version, "hip", "7.0")
+    function, cache = replayable(lambda values: 2 * values), GraphCache(FAKE)
+    with cache.activate():
+        assert [read(function(fill(x))) for x in range(4)] == [0, 2, 4, 6]
+    assert not len(cache)
+
+
+def test_repeated_frame_searches_for_people_from_the_state_before_its_failure(monkeypatch):
+    seen = []
+
+    def fail_once(finder, *_):
+        seen.append(finder._max_doubt)
+        finder._max_doubt += 1
+        if len(seen) == 2:
+            raise torch.OutOfMemoryError("CUDA out of memory")
+
+    monkeypatch.setattr(propagation.NewPeopleFinder, "find", fail_once)
+    monkeypatch.setattr(GraphCache, "give_up", lambda _: True)
+    stack_images(make_bare_engine(device="cuda").stylize_shot(panning(4)))
+    assert [round(doubt - seen[0]) for doubt in seen] == [0, 1, 1, 2]

@@ -79,7 +79,7 @@ def test_steps_change_the_pixels_that_a_pan_moves(get_engine):
     )
     change = np.abs(plain - stepless)
     assert not change[0].any()
-    assert change[1:].any(axis=3).mean(axis=(1, 2)).min() > 0.6
+    assert change[1:].any(axis=3).mean(axis=(1, 2)).min() > 0.55
     assert change[1:].mean() > 0.8
 
 

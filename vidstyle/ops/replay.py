@@ -111,6 +111,7 @@ class GraphCache:
         self._device = device
         # With cudaMallocAsync, a graph's results have no memory until it is replayed.
         self._is_usable = is_cuda(device) and torch.cuda.get_allocator_backend() == "native"
+        self._is_usable &= not torch.version.hip  # HIP can replay stale values: ROCm/hip#3887
         self._may_record = True
         self._graphs: dict[Hashable, _Graph] = {}
         self._countdowns: OrderedDict[Hashable, tuple[int, int]] = OrderedDict()

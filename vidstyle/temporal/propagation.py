@@ -43,6 +43,7 @@ Known limits:
 
 from collections.abc import Iterator, Sequence
 from contextlib import closing
+from copy import copy
 from itertools import islice
 from typing import Literal, NamedTuple
 
@@ -140,13 +141,13 @@ def stylize_interval(
     else:
         scope, weight = "moving pixels", _KEYFRAME_WEIGHT
 
-    people_finder = NewPeopleFinder(context.find_people, end.canvas.people)
+    finder = NewPeopleFinder(context.find_people, end.canvas.people)
     references = warp_keyframes(
         interval, start, end, weight, optimizer.oversample_keyframe, context
     )
     with closing(references):
         for frame, keyframes in islice(references, len(frames) - is_independent):
-            previous = stylize_frame(frame, previous, keyframes, optimizer, people_finder, scope)
+            previous, finder = stylize_frame(frame, previous, keyframes, optimizer, finder, scope)
             # Repeated frames may follow the last frame, and would keep a faint trace.
             if frame.analysis is frames[-1]:
                 previous = previous.blend(end.canvas.widen(), end.traces)
@@ -163,13 +164,16 @@ def stylize_frame(
     optimizer: FrameOptimizer,
     people_finder: NewPeopleFinder,
     scope: _Scope,
-) -> Canvas:
+) -> tuple[Canvas, NewPeopleFinder]:
     """Stylizes a frame: warps the previous frame, initialises the new pixels, and optimises.
 
     Args:
         previous: the previous stylized frame, not yet warped. None at the start of a shot.
         keyframes: the keyframes, already warped to `frame` and weighted by `warp_keyframes`.
         scope: the pixels to optimise. In a shot with paintings, only new pixels are optimised.
+
+    Returns:
+        The frame's canvas, and the `people_finder` for the next frame.
     """
     # 1. Warp the previous frame along the flow, and blend it with the keyframes.
     analysis, settings = frame.analysis, optimizer.context.settings
@@ -184,6 +188,7 @@ def stylize_frame(
     canvas, new = copy_paint(frame, blend.canvas, blend.new, optimizer.context, blend.confidence)
     image = warped = blend.image if canvas is blend.canvas else canvas.to_working_image()
     content, region = None, blend.region
+    people_finder = copy(people_finder)  # a failed frame is repeated with the same arguments
     if found := people_finder.find(frame.content, canvas.people, new):
         people, missed_hair = found
         if settings.keeps_subjects and not frame.has_paintings:
@@ -191,13 +196,13 @@ def stylize_frame(
         start = WarmStart(warped, update=new, reinitialize=region)
         canvas, image, content = optimizer.fill_new_pixels(frame, canvas, start, people)
     if not has_steps:
-        return canvas
+        return canvas, people_finder
 
     # 3. Optimise what is new or has moved, under the content, style and temporal losses.
     target = TemporalTarget(warped, weights=blend.confidence * (1 - new))
     update = torch.maximum(new, blend.warped_update)
     start = WarmStart(image, update, reinitialize=new, targets=[target])
-    return optimizer.optimize_frame(frame, canvas, start, content)
+    return optimizer.optimize_frame(frame, canvas, start, content), people_finder
 
 
 @replayable
