@@ -222,5 +222,5 @@ def test_repeated_frame_searches_for_people_from_the_state_before_its_failure(mo
 
     monkeypatch.setattr(propagation.NewPeopleFinder, "find", fail_once)
     monkeypatch.setattr(GraphCache, "give_up", lambda _: True)
-    stack_images(make_bare_engine(device="cuda").stylize_shot(panning(4)))
+    stack_images(make_bare_engine(device="fake").stylize_shot(panning(4)))
     assert [round(doubt - seen[0]) for doubt in seen] == [0, 1, 1, 2]

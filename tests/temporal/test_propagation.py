@@ -203,7 +203,7 @@ def test_previous_frame_is_part_of_the_warm_start(monkeypatch):
     def add_mark(frame, *arguments):
         result = stylize_frame(frame, *arguments)
         if frame.analysis.source.index == 1:
-            result.pixels[0, :3, 24:40, 40:56] = 255
+            result[0].pixels[0, :3, 24:40, 40:56] = 255
         return result
 
     engine = make_plain_engine(iterations=1, frame_iterations=0)
