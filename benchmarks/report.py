@@ -39,7 +39,7 @@ from vidstyle.ops.resize import resize
 ROOT = Path(__file__).parent.parent
 SAMPLES = ROOT / "sample_media"
 GOLDEN_DIRECTORY = ROOT / "tests" / "golden"
-SMALL = {"size": 96, "iterations": 6, "keyframe_iterations": 2}
+SMALL = {"size": 96, "iterations": 6}
 """Settings with few steps, each of which amplifies the rounding errors of the steps before."""
 LARGE = {"size": 256, "iterations": 3, "keyframe_iterations": 1, "patches": False}
 """Settings that reach the half and the quarter network, as a video of the usual size does. With

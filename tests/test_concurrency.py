@@ -128,8 +128,9 @@ def test_job_leaves_the_maps_of_its_caller_open():
         assert [*items] == [*range(1, 99)]
 
 
-@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
-def test_command_is_not_interrupted_between_taking_a_lock_and_guarding_it(number):
+def test_command_is_not_interrupted_between_taking_a_lock_and_guarding_it():
+    number = signal.SIGTERM  # a background job ignores SIGINT
+
     def signal_at_return(frame, event, _):
         if event == "return" and frame.f_code is threading.Condition.__enter__.__code__:
             sys.setprofile(None)

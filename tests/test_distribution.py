@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parent.parent
-FREE_IMAGES = {"face.jpg", "linocut.jpg", "stained-glass.jpg", "starry-night.jpg"}
+FREE_IMAGES = {"face.jpg", "linocut.jpg", "pencil.jpg", "stained-glass.jpg", "starry-night.jpg"}
 """The media that sample_media/CREDITS.md lists as CC0 or in the public domain."""
 
 

@@ -71,7 +71,7 @@ def test_one_warning_names_all_ignored_flags(command, ignored, caplog):
         ("--long-term-frames 2", "use --preset ruder"),
         ("--long-term-frames 2 --preset ruder --temporal-weight 0", "use --temporal-weight 1"),
         ("--long-term-frames 2 --temporal-weight 0", "use --preset ruder and --temporal-weight 1"),
-        ("--motifs --no-patches", "use --patches"),
+        ("--motifs --no-coarse-to-fine", "use --coarse-to-fine"),
         ("--preserve-skin 0 --no-color-transfer", "use --color-transfer"),
     ],
 )

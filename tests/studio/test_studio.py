@@ -753,7 +753,8 @@ def test_controls_in_chromium_change_the_command_to_the_numbers_that_they_show(
     tab.fill("#first-frame [type=number]", "1.8")
     wait_for_command(tab, "--start 2f")
     expect(tab.locator("#first-frame [type=number]")).to_have_value("2")
-    assert tab.input_value("#command textarea").count(" 0.73") == len(sliders) == 7
+    assert len(sliders) == 7
+    wait_until(lambda: tab.input_value("#command textarea").count(" 0.73") == 7)  # in any order
     field = tab.locator("#strength [type=number]")
     field.clear()
     field.blur()
