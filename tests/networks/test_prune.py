@@ -62,6 +62,11 @@ def test_draft_is_finite_for_any_style(network, style):
     assert result.isfinite().all()
 
 
+def test_pruned_network_has_the_deep_layers_of_a_reconstruction(network):
+    settings = Settings.load("draft", style_weight=0, init="noise", iterations=1)
+    assert make_engine(network, STYLE, settings).stylize(PHOTO, BLEND).isfinite().all()
+
+
 @pytest.mark.slow
 def test_subtle_draft_leaves_no_specks_on_a_face():
     dog = resize(next(read_clip(SAMPLES / "clip.mp4")), (135, 201))

@@ -59,7 +59,7 @@ class StyleSettings(Section):
     style_layers: Layers = setting(
         ("relu1_1", "relu2_1", "relu3_1", "relu4_1", "relu5_1"),
         "VGG layers of the style loss: shallow layers capture colour and fine texture, deep layers "
-        "capture large structures. Of the default layers, relu5_1 acts only on the smallest scale",
+        "capture large structures. With the default layers, the larger scales stop at relu4_1",
         is_stable=False,
     )
     style_scale: float = setting(
@@ -161,8 +161,8 @@ class MethodSettings(Section):
     )
     refine: bool = setting(
         True,
-        "optimise with all VGG layers only up to --working-size, then upsample and refine with the "
-        "shallow layers; with --no-refine, all layers run at the render size",
+        "optimise with the deep layers only up to --working-size, then upsample and refine with the "
+        "shallow layers; with --no-refine, the deep layers run at the render size",
         is_stable=False,
     )
     keep_bars: bool = setting(True, "keep letterbox and pillarbox bars black")
@@ -314,7 +314,7 @@ class OptimizeSettings(Section):
     iterations: int = setting(
         10,
         "optimiser steps for an image or a shot's first frame: the scales that draw the style's "
-        "shapes get up to twice as many, and the largest fewer. 6 is a draft, and 24 is finer",
+        "shapes get about twice as many, and the largest fewer. 6 is a draft, and 24 is finer",
         ge=1,
         le=MAX_STEPS,
         is_stable=False,
@@ -340,7 +340,7 @@ class OptimizeSettings(Section):
     )
     working_size: int = setting(
         384,
-        "longer side in pixels of the working resolution, at which the large strokes are created: "
+        "longer side in pixels of the working resolution, at which the style's shapes are drawn: "
         "smaller is faster, but protects faces less",
         ge=32,
         le=4096,
@@ -358,8 +358,8 @@ class OptimizeSettings(Section):
     network_width: Literal["full", "auto", "pruned"] = setting(
         "auto",
         "VGG channels to use: full, pruned (a quarter of the channels: several times faster, with "
-        "strokes instead of the style's shapes), or auto (half of the channels above the smallest "
-        "scale, and a quarter for the fine strokes of later keyframes). The steps of "
+        "strokes instead of the style's shapes), or auto (half of the channels on all but small "
+        "scales, and a quarter for the fine strokes of later keyframes). The steps of "
         "--frame-iterations always use a quarter",
         is_stable=False,
     )

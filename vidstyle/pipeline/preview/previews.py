@@ -205,7 +205,7 @@ def _open_preview(job: Job) -> JobInputs:
 
 
 def preview_settings(settings: Settings) -> Settings:
-    """Returns faster settings for a preview: the job's method, with fewer and smaller steps.
+    """Returns faster settings for a preview: the job's method, with fewer steps at a lower size.
 
     The settings are returned unchanged if fewer steps would not predict the full result: when the
     network width is set explicitly, or the method uses no colour transfer.
