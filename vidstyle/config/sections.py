@@ -161,7 +161,7 @@ class MethodSettings(Section):
     )
     refine: bool = setting(
         True,
-        "optimise with the deep layers only up to --working-size, then upsample and refine with the "
+        "optimise with deep layers only up to --working-size, then upsample and refine with the "
         "shallow layers; with --no-refine, the deep layers run at the render size",
         is_stable=False,
     )
