@@ -50,8 +50,9 @@ def stylize(preset, clip, without, **keywords):
     """Returns up to two frames as tensors. The last of them lacks the loss `without`."""
     construct = Objective.__init__
 
-    def construct_without(self, network, layers, terms):
-        construct(self, network, layers, {key: terms[key] for key in terms if key != without})
+    def construct_without(self, network, layers, terms, *options):
+        kept = {key: terms[key] for key in terms if key != without}
+        construct(self, network, layers, kept, *options)
 
     results = get_stylizer(preset, **keywords).video(CLIPS[clip])
     first = [] if len(CLIPS[clip]) == 1 else [next(results)]
